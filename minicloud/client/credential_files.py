@@ -10,24 +10,26 @@ from __future__ import annotations
 
 import ssl
 from contextlib import suppress
+from os import PathLike
 from pathlib import Path
 
 from minicloud.client.servers import parse_servers
 from minicloud.common.limits import is_token
 from minicloud.inputs.client_folder import SERVERS_FILE, read_content, read_values
-from minicloud.inputs.connection import ChosenCluster, CredentialFile, HttpsToken, is_https
+from minicloud.inputs.connection import ChosenCluster, CredentialFile, HttpsToken, is_https, named_file
 from minicloud.inputs.text import BadInput
 from minicloud.inputs.token_file import read_token_file
 
 
 class CredentialFiles:
-    """The files from which a connection has its token and its CA. None stands for no file."""
+    """The files from which a connection has its token and its CA."""
 
-    def __init__(self, chosen: ChosenCluster, ca_file: CredentialFile | None) -> None:
+    def __init__(self, chosen: ChosenCluster, ca_file: str | PathLike[str] | None) -> None:
         self._servers = chosen.servers
         self._token = chosen.token
+        self.first_token = chosen.token
         self._token_file = chosen.token_file
-        self._ca_file = ca_file
+        self._ca_file = named_file(ca_file, chosen.folder)
 
     def current_token(self) -> str:
         """Return the token in the file. If that file does not count, return the last one that did."""

@@ -49,6 +49,7 @@ def deferred_client_type() -> type:
     class DeferredClient:
         def __init__(self, *arguments: Any, **options: Any) -> None:
             self.current = Current(*arguments, **options)
+            self._router = self.current._router
 
         __init__.__wrapped__ = Current.__init__  # type: ignore[attr-defined]  # For pydoc.
         list = started(Current.page)

@@ -89,11 +89,6 @@ class ChosenCluster:
         return self.folder.ca_file if any(map(is_https, self.servers)) else None
 
     @property
-    def folder_ca(self) -> CredentialFile | None:
-        """``ca_file``, for reading it again."""
-        return CredentialFile(self.ca_file, self.folder.servers) if self.ca_file else None
-
-    @property
     def exposed_token(self) -> str:
         """The token if all servers may get it, else nothing."""
         is_held_back = isinstance(self.token, HttpsToken) and not all(map(is_https, self.servers))
@@ -163,9 +158,11 @@ def choose(
     )
 
 
-def named_file(name: str | os.PathLike[str], folder: ClientFolder) -> CredentialFile | None:
-    """Return the file that an option or an argument names, or None if it can be read only once."""
-    path = Path(name).absolute()
+def named_file(name: str | os.PathLike[str] | None, folder: ClientFolder) -> CredentialFile | None:
+    """Return the file that an option or an argument names, if any, unless it can be read only once."""
+    if not name:
+        return None
+    path = Path(os.fsdecode(name)).absolute()
     if str(path).startswith(_DESCRIPTOR_PATHS) or not path.is_file():
         return None
     is_in_folder = str(path.parent) == folder.path

@@ -75,13 +75,13 @@ def _own_reactor():
 
 
 @contextmanager
-def client_of(kind, *arguments, **options) -> Iterator:
+def client_of(kind, *arguments, from_env=False, **options) -> Iterator:
     """Yield a client of that class, which is used like a ``Client``."""
     with ExitStack() as stack:
         if kind is TwistedClient:
             options["reactor"], run = stack.enter_context(_own_reactor())
         else:
             run = stack.enter_context(asyncio.Runner()).run
-        client = kind(*arguments, **options)
+        client = (kind.from_env if from_env else kind)(*arguments, **options)
         with client if kind is Client else Synchronous(run, client) as kv:
             yield kv

@@ -9,6 +9,7 @@ from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import problem
 from minicloud.client.routing.older_nodes import check_version, rejects_idempotency_key
 from minicloud.client.routing.proxies import check_refusal
+from minicloud.client.routing.retries import is_partly_done
 from minicloud.client.routing.timeouts import TimeLimits
 from minicloud.client.transports.interface import NodeResponse
 
@@ -53,6 +54,10 @@ class Call:
             self.request = self.request.with_idempotency_key(None)
         if attempt.problem is not None and attempt.problem.code == "outcome_unknown":
             self.request = self.limits.stretch_read_timeout(self.request)
+
+    def has_changed_nothing(self, refusal: NodeResponse) -> bool:
+        """Return whether it is certain that no attempt has taken effect, not even in part."""
+        return self.unknown is None and not is_partly_done(problem(refusal))
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""

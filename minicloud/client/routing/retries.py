@@ -30,7 +30,7 @@ from __future__ import annotations
 
 from attrs import define, evolve
 
-from minicloud.client.errors import FailedAttempt, OutcomeUnknown
+from minicloud.client.errors import FailedAttempt, OutcomeUnknown, ProblemDetails
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import is_problem, problem
 from minicloud.client.routing.older_nodes import rejects_idempotency_key
@@ -65,10 +65,8 @@ class RetryRules:
             return response  # No retry helps before the upgrade.
         failed = FailedAttempt(response.server, str(found), found)
         if request.may_change:
-            # An import or ``delete_prefix`` can fail midway. The response then says how many keys were changed.
-            has_begun = any(found.document.get(count) for count in ("deleted", "written"))
             is_known = is_problem(response) and found.code != "outcome_unknown" and response.status not in (500, 502)
-            if has_begun or not (is_known or was_not_read):
+            if is_partly_done(found) or not (is_known or was_not_read):
                 return uncertain(failed, request)
             try_next = response.status in (408, 503) and found.retryable
         else:
@@ -88,6 +86,11 @@ class RetryRules:
             return False
         has_passed = self._passes_encoded_slash if request.has_encoded_slash else self._has_reached_node
         return response.status == 404 and has_passed
+
+
+def is_partly_done(found: ProblemDetails) -> bool:
+    """Return whether a write of many keys has failed midway. Its error then counts the changed keys."""
+    return any(found.document.get(count) for count in ("deleted", "written"))
 
 
 def uncertain(attempt: FailedAttempt, request: ClientRequest) -> FailedAttempt:

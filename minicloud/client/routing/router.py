@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from minicloud.client.arguments import check_token
+from minicloud.client.credential_files import CredentialFiles
 from minicloud.client.errors import FailedAttempt, ForeignRedirect, InvalidResponse
 from minicloud.client.requests import NEXT_IN_SERIES, ClientRequest
 from minicloud.client.responses import problem
@@ -63,6 +64,12 @@ class Router:
         """Whether only one server is configured, and it has only one address."""
         return len(self.order.configured) == 1 and len(self.addresses.of(self.order.configured[0])) <= 1
 
+    def reread_from(self, files: CredentialFiles) -> None:
+        """From now on, read these files again when the token or a certificate is refused."""
+        self._sender.files = files
+        if files.first_token == self.tokens.token:  # A subclass of a client may bring its own.
+            self.tokens.files = files
+
     async def call(self, request: ClientRequest, timeout_s: float, extra_s: float = 0.0) -> NodeResponse:
         """Try one server after another for ``timeout_s`` seconds. Return the first final response (see ``retries``).
 
@@ -88,9 +95,12 @@ class Router:
         finally:
             runtime.idle_series.give_back(series)
 
-    async def timed_call(self, request: ClientRequest, timeout_s: float) -> TimedResponse:
-        """Like :meth:`call`, for a read."""
+    async def timed_call(
+        self, request: ClientRequest, timeout_s: float, failures: dict[str, FailedAttempt]
+    ) -> TimedResponse:
+        """Like :meth:`call`, for a read. It notes each server's failure in ``failures`` as it goes."""
         call = self._begin(request, timeout_s)
+        call.reasons = failures
         response = await self._carry_out(call)
         return TimedResponse(response, call.limits.attempted_at)
 
@@ -100,7 +110,12 @@ class Router:
         deadline = self._transport.now() + timeout_s
         if not self.addresses.of(server) and (failed := await self.addresses.look_up(server, timeout_s / 2)):
             return failed
-        return await self._sender.send(server, request, deadline, request.read_timeout_s or READ_TIMEOUT_S)
+        read_timeout_s = request.read_timeout_s or READ_TIMEOUT_S
+        token = self.tokens.token
+        outcome = await self._sender.send(server, request, deadline, read_timeout_s)
+        if not isinstance(outcome, FailedAttempt) and outcome.status == 401 and self.tokens.replace(token):
+            return await self._sender.send(server, request, deadline, read_timeout_s)
+        return outcome
 
     def _begin(self, request: ClientRequest, timeout_s: float, extra_s: float = 0.0) -> Call:
         if ".." in request.target:  # saves a call for most requests
@@ -113,14 +128,22 @@ class Router:
         return Call(limits.save_time_for_second_server(request), limits)
 
     async def _carry_out(self, call: Call) -> NodeResponse:
+        token = self.tokens.token
+        response = await self._find_response(call)
+        if response.status == 401 and self.tokens.replace(token) and call.has_changed_nothing(response):
+            response = await self._find_response(call)
+        return call.finish(response)
+
+    async def _find_response(self, call: Call) -> NodeResponse:
+        call.request = self.tokens.pinned(call.request)
         leader = self._shortcuts.on_trial
         if leader is not None and (response := await self._try_shortcut(leader, call)) is not None:
-            return call.finish(response)
+            return response
         round_began_at = call.limits.started_at
         while (response := await self._try_each_server(call)) is None:
             await self._pause_or_give_up(call, round_s=self._transport.now() - round_began_at)
             round_began_at = self._transport.now()
-        return call.finish(response)
+        return response
 
     async def _pause_or_give_up(self, call: Call, round_s: float) -> None:
         limits = call.limits

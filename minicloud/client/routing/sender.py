@@ -6,6 +6,7 @@ from math import inf
 
 from attrs import define, evolve, field
 
+from minicloud.client.credential_files import CredentialFiles
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import problem
@@ -29,6 +30,9 @@ class Sender:
     _rules: RetryRules = field(factory=RetryRules)
     _is_slow: bool = False
     """Whether the last response took over half of READ_TIMEOUT_S. Silence then proves nothing."""
+    files: CredentialFiles | None = None
+    _authority: bytes | None = None
+    """The CA's certificates, once they have been read again."""
 
     async def send(
         self, server: str, request: ClientRequest, deadline: float, read_timeout_s: float | None = None
@@ -61,11 +65,13 @@ class Sender:
         if timeout_s <= 0:
             return FailedAttempt(server, "the request timed out")
         read_timeout_s = min(read_timeout_s, timeout_s)
-        token = self._tokens.token_for(server)
-        if request.waits:
-            request = request.with_query(node_timeout(read_timeout_s))
+        token = self._tokens.token_for(server, request)
+        timed = request.with_query(node_timeout(read_timeout_s)) if request.waits else request
         addresses = self._addresses.of(server)
-        outcome = await self._transport.send(server, request, token, timeout_s, read_timeout_s, addresses)
+        authority = self._authority
+        outcome = await self._transport.send(server, timed, token, timeout_s, read_timeout_s, addresses)
+        if isinstance(outcome, FailedAttempt) and outcome.tls == "certificate" and self._replace_authority(authority):
+            return await self._exchange(server, request, deadline, read_timeout_s)  # Nothing was sent yet.
         if not isinstance(outcome, FailedAttempt):
             # An overloaded node is not to get more work from new connections.
             if outcome.status in (503, 504) and problem(outcome).code != "overloaded":
@@ -85,6 +91,14 @@ class Sender:
             return outcome
         self._order.demote(server)
         return uncertain(outcome, request) if request.may_change else outcome
+
+    def _replace_authority(self, tried: bytes | None) -> bool:
+        """Read the CA's file after a refused certificate. Return whether there is another CA to try."""
+        found = None if self.files is None else self.files.current_authority()
+        if found is not None and found != self._authority:
+            self._transport.trust(found)
+            self._authority = found
+        return self._authority != tried
 
     def _may_reach_other_node(self, server: str, request: ClientRequest, was_connected: bool) -> bool:
         # Behind a single address, a new connection may reach another node. That is worth one try if

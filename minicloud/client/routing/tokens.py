@@ -1,4 +1,7 @@
-"""Which servers get the token? The configured ones, and the members that those have listed."""
+"""Which servers get the token? The configured ones, and the members that those have listed.
+
+A token from a file is replaced once a server has refused it, and that file has another.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,8 @@ import json
 
 from attrs import define, field
 
+from minicloud.client.credential_files import CredentialFiles
+from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import problem
 from minicloud.client.results import ClusterMembers
 from minicloud.client.servers import member_server
@@ -17,18 +22,33 @@ from minicloud.inputs.connection import HttpsToken, is_https
 class TokenPolicy:
     """A client's token, which may be empty, and the servers that it trusts."""
 
-    _token: str = field(repr=False)
+    token: str = field(repr=False)
     _configured: tuple[str, ...]
     _members: dict[str, frozenset[str]] = field(factory=dict)
     """Maps each configured server to the members that it listed, as base URLs."""
+    files: CredentialFiles | None = None
 
-    def token_for(self, server: str) -> str:
+    def token_for(self, server: str, request: ClientRequest) -> str:
         """Return the token to send; empty if the server must not get it."""
-        return self._token if self.trusts(server) and not self.needs_https(server) else ""
+        token = self.token if request.token is None else request.token
+        return token if self.trusts(server) and not self.needs_https(server) else ""
+
+    def pinned(self, request: ClientRequest) -> ClientRequest:
+        """Tie a write to the current token, which another call may replace between two attempts.
+
+        An Idempotency-Key belongs to a token's owner, so under another token a retry could write again.
+        """
+        return request.with_token(self.token) if self.files is not None and request.may_change else request
+
+    def replace(self, refused: str) -> bool:
+        """Read the token's file after a 401. Return whether there is another token to try."""
+        if self.files is not None:
+            self.token = self.files.current_token()
+        return self.token != refused
 
     def needs_https(self, server: str) -> bool:
         """Return whether the token is for HTTPS only, which the server lacks."""
-        return isinstance(self._token, HttpsToken) and not is_https(server)
+        return isinstance(self.token, HttpsToken) and not is_https(server)
 
     def trusts(self, server: str) -> bool:
         """Return whether the server belongs to the cluster."""

@@ -122,6 +122,8 @@ class ResumingWatch:
         """The servers that have failed since the last heartbeat, the latest last."""
         self._pause_s = FIRST_PAUSE_S
         self._was_connected = False
+        self._failures: dict[str, FailedAttempt] = {}
+        """By server: what has failed so far in the latest search for a node."""
         self._connection: _OpenStream | None = None
         self.process = os.getpid()
         """The process whose connections these are."""
@@ -130,6 +132,8 @@ class ResumingWatch:
         """Whether the watch is past events that its reader has not stored yet; the reader resets it. A fork then loses those events."""
         self.heard_at = transport.now()
         """When a node has last sent something, or said that this watch will get its turn."""
+        self.waiting_since = inf
+        """Since when the reader has waited for an event or a heartbeat. Infinity if it does not wait."""
         self.trouble = ""
         """Why the last connection has ended, or no new one could be made. Empty after a heartbeat."""
         self.on_trouble: Callable[[], object] = lambda: None
@@ -150,6 +154,12 @@ class ResumingWatch:
     def is_between_revisions(self) -> bool:
         """Whether the events so far end with a whole revision."""
         return not self._is_listing and "." not in self._last_id
+
+    def why_waiting(self) -> str:
+        """Return why nothing arrives. Unlike ``trouble``, this knows of a search that has not timed out yet."""
+        if self.server:
+            return f"{self.server} is silent, or has no leader"
+        return "; ".join(map(str, self._failures.values())) or f"{self.trouble}; no response since"
 
     def close(self) -> None:
         """Make :meth:`batches` end. Any thread may call this."""
@@ -208,12 +218,14 @@ class ResumingWatch:
         addresses = self._router.addresses.of(stream.server)
         begins_listing = self._is_listing
         self._connection = connection
+        self._begin_waiting()
         try:
             while not (self.is_closed or connection.why_left) and (piece := await stream.read()):
                 events = self._take(connection, piece)
                 if events or self._last_id or self._is_listing:
                     yield EventBatch(stream, events, begins_listing)
                     begins_listing = False
+                self._begin_waiting()
         finally:
             self._connection = None
             await stream.close()
@@ -224,6 +236,9 @@ class ResumingWatch:
         self._check_end(connection)
         await self._pause()
 
+    def _begin_waiting(self) -> None:
+        self.waiting_since = min(self.waiting_since, self._transport.now())
+
     def _take(self, connection: _OpenStream, piece: bytes) -> list[ServerEvent]:
         """Return the events that a piece completes, and note how far the watch has got."""
         parser = connection.parser
@@ -233,6 +248,9 @@ class ResumingWatch:
             raise responses.invalid(connection.stream, "has an event that is too long")
         now = self._transport.now()
         self.heard_at = now
+        # The mere start of a stream proves nothing: a node without a leader sends that, too.
+        if events or parser.waiting_bytes or "heartbeat" in parser.comments:
+            self.waiting_since = inf
         if parser.last_id not in ("", self._last_id):
             self._pause_s = FIRST_PAUSE_S
         self._last_id = parser.last_id
@@ -315,8 +333,9 @@ class ResumingWatch:
 
     async def _request_stream(self) -> TimedResponse:
         while True:
+            self._failures = {}
             try:
-                return await self._router.timed_call(self._request(), self._timeout_s)
+                return await self._router.timed_call(self._request(), self._timeout_s, self._failures)
             except Unavailable as error:
                 if any(attempt.problem and attempt.problem.document.get("queue_moves") for attempt in error.attempts):
                     self.heard_at = self._transport.now()  # Many programs start at once. This one will get its turn.

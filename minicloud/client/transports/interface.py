@@ -119,6 +119,9 @@ class Transport(Protocol):
     async def finishing(self, work: Coroutine[Any, Any, _Result], grace_s: float) -> _Result:
         """Run a coroutine. On asyncio, it may go on for ``grace_s`` after the caller is cancelled, and the caller waits for that."""
 
+    def trust(self, authority: bytes) -> None:
+        """Make new connections trust only these certificates, which are in PEM."""
+
     def drop_connections(self, server: str) -> None:
         """Make the next request to a server use a new connection."""
 

@@ -292,7 +292,9 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and
 
         operator.run(back_up)
         (backup,) = tmp_path.glob("minicloud-*.ndjson")
-        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7 + len(KEYS) + 1, "the operator's keys, the applications', and the lock"
+        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7 + len(KEYS) + 1, (
+            "the operator's keys, the applications', and the lock"
+        )
         backup.rename(tmp_path / "minicloud-Mon.ndjson")
         restore(operator)
         for host in hosts:

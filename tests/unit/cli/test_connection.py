@@ -1,6 +1,7 @@
 """Which cluster gets a request, with which token and CA: from cloudctl, from its programs, and from ``from_env``."""
 
 import os
+import shutil
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -353,3 +354,85 @@ def test_no_command_asks_by_itself() -> None:
         if any(call in file.read_text(encoding="utf-8") for call in ("click.confirm", "click.prompt"))
     }
     assert asking == {"invocation.py"}
+
+
+# Replaced tokens
+
+
+def revoke_all_but(shell: Surroundings, token: str) -> None:
+    def check(request):
+        is_valid = request.getHeader("Authorization") == f"Bearer {token}"
+        return (document(DONE) if is_valid else problem(401, "unauthorized"))(request)
+
+    shell.network.serve("prod:443", always=check)
+
+
+TOKEN_FILES = [("--client prod", "prod/token"), ("--client prod --token-file own", "own")]
+
+
+@pytest.mark.parametrize(("options", "file"), TOKEN_FILES)
+def test_a_job_finds_the_new_token_in_the_file_of_its_lock(shell: Surroundings, options: str, file: str) -> None:
+    shell.enter("lock", options)
+    shell.enter("watch", "--pass-connection")
+    before = shell.target_of_cloudctl()
+    Path(file).write_text("")
+    assert shell.target_of_cloudctl() == before
+    Path(file).write_text("new")
+    revoke_all_but(shell, "new")
+    os.chdir("open")
+    assert shell.target_of_cloudctl() == shell.target_of_python() == "prod:443 new prod-ca"
+
+    shell.export("AUTH_TOKEN=the-jobs-own")
+    assert shell.cloudctl("put", "k", "v").status == 1
+
+
+def test_a_job_takes_no_token_from_a_folder_that_is_now_for_another_cluster(shell: Surroundings) -> None:
+    shell.enter("lock", "--client prod")
+    shutil.copytree("test", "prod", dirs_exist_ok=True)
+    revoke_all_but(shell, "test-token")
+    assert shell.cloudctl("put", "k", "v").status == 1
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no /dev/fd")
+def test_a_job_does_not_take_its_own_descriptor_for_the_tokens_file(shell: Surroundings) -> None:
+    with open("own") as file, open("plain/token") as unrelated:
+        shell.enter("lock", f"--client prod --token-file /dev/fd/{file.fileno()}")
+        os.dup2(unrelated.fileno(), file.fileno())
+        revoke_all_but(shell, "plain-token")
+        assert shell.cloudctl("put", "k", "v").status == 1
+
+
+@pytest.mark.parametrize(("options", "file"), TOKEN_FILES)
+def test_each_run_of_a_watch_gets_the_last_valid_token(shell: Surroundings, options: str, file: str) -> None:
+    Path(file).write_text("first")
+    later = iter(["second", "", ""])
+    shell.started.side_effect = lambda *_: Path(file).write_text(next(later))
+    shell.enter("watch", f"{options} --pass-connection --count 3")
+    assert [call.args[1]["AUTH_TOKEN"] for call in shell.started.call_args_list] == ["first", "second", "second"]
+
+
+# The default server
+
+
+@pytest.mark.parametrize(
+    ("of_watch", "exported", "is_warned"),
+    [
+        ("--client prod", "", True),
+        ("-s x", "", True),
+        ("", "", False),
+        (f"-s x,{LOCAL}", "", False),
+        ("-s x,localhost:9001", "", False),
+        ("--client prod --pass-connection", "", False),
+        ("--client prod", "MINICLOUD_CLIENT=test", False),
+        ("--client prod", f"MINICLOUD_SERVER={LOCAL}", False),
+    ],
+)
+def test_only_a_program_that_falls_back_to_the_default_warns(
+    shell: Surroundings, caplog: pytest.LogCaptureFixture, of_watch: str, exported: str, is_warned: bool
+) -> None:
+    assert shell.enter("watch", of_watch) == ""
+    shell.export(exported)
+    done = shell.cloudctl("put", "k", "v")
+    assert (done.status, done.err.count("--pass-connection")) == (0, is_warned)
+    shell.target_of_python()
+    assert caplog.text.count("--pass-connection") == is_warned

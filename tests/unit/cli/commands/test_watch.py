@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.task import deferLater
 
 from minicloud.cli.commands import watch
-from tests.support.scripted_servers import Network, problem, raw, silence
+from tests.support.scripted_servers import NO_LEADER, Network, Responder, problem, raw, silence
 from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 
 DATA = {"key": "a\u202eb", "value_base64": "/w==", "revision": 8, "previous_revision": None, "expires_in": None}
@@ -123,3 +123,73 @@ def test_a_watch_in_batches_reports_its_failure(network: Network, cloudctl: Clou
 def test_batch_needs_a_program(cloudctl: Cloudctl) -> None:
     done = cloudctl("watch", "--batch")
     assert (done.status, "--batch needs a command" in done.err) == (2, True)
+
+
+# --retry, and outages
+
+
+def live_stream(network: Network, changes: dict[int, bytes], heartbeat_s: int = 2) -> Responder:
+    """Respond with two minutes of heartbeats. ``changes``: by the second at which each is sent."""
+
+    def stream(request):
+        timers = [
+            network.clock.callLater(second, request.write, changes.get(second, b": heartbeat\n\n"))
+            for second in range(0, 120, heartbeat_s)
+        ]
+        request.notifyFinish().addBoth(lambda _: [timer.cancel() for timer in timers if timer.active()])
+        return silence(request)
+
+    return stream
+
+
+@pytest.mark.parametrize(
+    ("options", "changes", "statuses", "expected"),
+    [
+        ("--retry --count 1", {0: change(8)}, [1] * 6 + [0], "8@0 8@1 8@3 8@7 8@15 8@31 8@61"),
+        ("--retry --count 1", {0: change(8), 4: change(9)}, [1, 1, 1, 0], "8@0 8@1 8@3 9@4"),
+        ("--retry --count 2", {0: change(8), 6: change(9)}, [1, 1, 0, 1, 0], "8@0 8@1 8@3 9@6 9@7"),
+        ("--count 2", {0: change(8), 6: change(9)}, [1, 1], "8@0 9@6"),
+    ],
+    ids=["pauses grow", "a change ends the pause", "a success resets it", "no retry"],
+)
+def test_a_failed_run_is_repeated(network, cloudctl, monkeypatch, options, changes, statuses, expected) -> None:
+    """A run is noted as revision@second."""
+    runs = []
+
+    async def run_program(_run, _program, environment, _stdin) -> int:
+        runs.append(f"{environment['CLOUDCTL_REVISION']}@{network.clock.seconds():.0f}")
+        return statuses[len(runs) - 1]
+
+    monkeypatch.setattr(watch, "in_thread", run_program)
+    network.serve(SERVER, live_stream(network, changes))
+    assert cloudctl("watch", "--batch", *options.split(), "--", sys.executable).status == 0
+    assert runs == expected.split()
+
+
+def test_retry_needs_batch(cloudctl: Cloudctl) -> None:
+    done = cloudctl("watch", "--retry", "--", sys.executable)
+    assert (done.status, "--retry needs --batch" in done.err) == (2, True)
+
+
+def without_heartbeats(request):
+    request.write(b"id: 8\n\n")
+    return silence(request)
+
+
+@pytest.mark.parametrize(
+    ("outage", "cause"),
+    [(NO_LEADER, "No leader is known"), (silence, "no response"), (without_heartbeats, "is silent")],
+)
+def test_an_outage_is_reported_once_and_so_is_its_end(network, cloudctl, outage: Responder, cause: str) -> None:
+    healthy = live_stream(network, {})
+    network.serve(SERVER, EVENT, always=lambda request: (outage if network.clock.seconds() < 19 else healthy)(request))
+    warning, relief = cloudctl("watch", interrupted_after_s=32).err.splitlines()
+    assert "the watch is cut off" in warning
+    assert cause in warning
+    assert relief == "cloudctl: The watch is back."
+
+
+def test_a_failover_and_a_slow_program_are_no_outage(network: Network, cloudctl: Cloudctl, monkeypatch) -> None:
+    monkeypatch.setattr(watch, "in_thread", lambda *_: deferLater(network.clock, 12, lambda: 0))
+    network.serve(SERVER, EVENT, NO_LEADER, always=live_stream(network, {10: change(9) * 100}, heartbeat_s=5))
+    assert cloudctl("watch", "--count", "2", "--", sys.executable).err == ""

@@ -1,0 +1,91 @@
+"""Turns a repeated listing into the changes that a watch has missed.
+
+A watch with ``initial`` lists its keys again if it cannot resume. Its program gets the differences:
+
+===============  ================  ================
+known            listed again      the program gets
+===============  ================  ================
+a at revision 3  a at revision 3   nothing
+b at revision 4  b at revision 9   a put of b
+c at revision 5                    a delete of c
+===============  ================  ================
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import define, evolve, field
+
+from minicloud.client.results import WatchEvent
+
+
+@define
+class KnownKeys:
+    """The keys that a watch with ``initial`` has reported."""
+
+    _revisions: dict[str, int] = field(factory=dict)
+    """Revisions by key."""
+    _cluster_id: str = ""
+    _missing: dict[str, int] | None = None
+    """The known keys that have not appeared in the new listing yet. None outside a listing."""
+    _foreign: set[str] = field(factory=set)
+    """The keys that are known from another cluster. The same revision can stand for another value here."""
+    _was_synced: bool = False
+    """Whether the first listing has ended. Only that one ends with ``synced`` for the program."""
+    _held: WatchEvent | None = None
+    """The latest difference in a repeated listing. It is held back until we know whether it is the last."""
+
+    def begin_listing(self, cluster_id: str) -> None:
+        """Start comparing a new listing with the known keys."""
+        self._missing = dict(self._revisions)
+        if cluster_id != self._cluster_id:
+            self._cluster_id = cluster_id
+            self._foreign = set(self._revisions)
+
+    def events_for(self, event: WatchEvent) -> Iterator[WatchEvent]:
+        """Turn a received event into zero or more events for the program."""
+        if self._missing is None:
+            self._record(event)
+            yield event
+        elif event.kind == "synced":
+            yield from self._end_listing(self._missing, event)
+        else:
+            self._missing.pop(event.key, None)
+            is_new = self._revisions.get(event.key) != event.revision or event.key in self._foreign
+            self._foreign.discard(event.key)
+            self._record(event)
+            if is_new:
+                yield from self._difference(event)
+
+    def _record(self, event: WatchEvent) -> None:
+        if event.kind == "put":
+            self._revisions[event.key] = event.revision
+        else:
+            self._revisions.pop(event.key, None)
+
+    def _end_listing(self, missing: dict[str, int], synced: WatchEvent) -> Iterator[WatchEvent]:
+        for key, previous in missing.items():
+            del self._revisions[key]
+            document = {"key": key, "revision": synced.revision, "previous_revision": previous}
+            deleted = WatchEvent("delete", key, None, synced.revision, previous, document=document, ends_revision=False)
+            yield from self._difference(deleted)
+        self._missing = None
+        self._foreign = set()
+        if not self._was_synced:
+            self._was_synced = True
+            yield synced
+        elif self._held is not None:
+            yield evolve(self._held, ends_revision=True)
+            self._held = None
+
+    def _difference(self, event: WatchEvent) -> Iterator[WatchEvent]:
+        if not self._was_synced:
+            yield event
+            return
+        # No second ``synced`` will end this listing. Its last difference must say so instead.
+        if self._held is not None:
+            yield self._held
+        self._held = event
+
+
