@@ -77,11 +77,10 @@ class Operator:
     def machine(self, host: str) -> Path:
         return self.terminal.folder / host
 
-    def start(self, *hosts: str, source: str = ".") -> None:
-        """``source``: the folder with the code. ``twistd`` imports from its working directory."""
+    def start(self, *hosts: str, variables: str = "") -> None:
         for host in hosts:
-            node = f'cd {source} && exec twistd -n minicloud --config "$OLDPWD/{host}/node.yaml"'
-            self.run(f"( ({node}) >> {host}.log 2>&1 & echo $! > {host}.pid)")
+            node = f"{variables} twistd -n minicloud --config {host}/node.yaml"
+            self.run(f"({node} >> {host}.log 2>&1 & echo $! > {host}.pid)")
 
     def restart_one_at_a_time(self, hosts: list[str], check: str = "cloudctl status --check") -> None:
         for host in hosts:
@@ -137,7 +136,7 @@ def start_last_release_and_upgrade(operator: Operator) -> None:
     except NoHistory as error:
         pytest.skip(str(error))
     operator.copy_as_told(operator.follow("init prod --node"))
-    operator.start(*FIRST_HOSTS, source="last-release")
+    operator.start(*FIRST_HOSTS, variables='PYTHONPATH="$PWD/last-release"')
     operator.run('export MINICLOUD_CLIENT="$PWD/prod/client"')
     operator.wait_for(FIRST_HOSTS)
     assert f'"version":"{release}.' in operator.run(f"curl -sS {CURL_OPTIONS} https://10.0.0.1:9001/raft/status")
