@@ -1,0 +1,25 @@
+"""Release 0.6, whose TLS is pyOpenSSL's, and this checkout both pass the table."""
+
+import json
+import sys
+
+import pytest
+
+from tests.releases.tls.table import ROLES, TABLE
+from tests.support.processes import TOP, run
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("role", ROLES)
+@pytest.mark.parametrize("version", ["0.6", "checkout"])
+def test_tls_accepts_and_refuses_what_the_table_says(tmp_path, source_of, version, role):
+    source = TOP if version == "checkout" else source_of(version)
+    done = run(source, (sys.executable, "-m", "tests.releases.tls.trying"), role, str(tmp_path), PYTHONPATH=str(TOP))
+    assert done.returncode == 0, done.stderr
+    outcomes = json.loads((tmp_path / "outcomes.json").read_text(encoding="utf-8"))
+    wrong = [
+        f"{name}: expected {expected!r}, but it is {outcomes[name]}"
+        for name, row in TABLE.items()
+        if (expected := row.expected(role, is_0_6=version == "0.6")) and expected not in outcomes[name]
+    ]
+    assert not wrong, "\n".join(wrong)
