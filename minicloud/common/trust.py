@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import ssl
 import sys
-from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -35,10 +34,15 @@ def system_context() -> ssl.SSLContext:
     """
     context = ssl.create_default_context()
     if not openssl_finds_authorities():
-        import certifi
-
-        context.load_verify_locations(certifi.where())
+        context.load_verify_locations(public_authorities())
     return context
+
+
+def public_authorities() -> str:
+    """Return the path of Mozilla's list of CAs."""
+    import certifi
+
+    return certifi.where()
 
 
 def shown_date(moment: datetime) -> str:
@@ -72,11 +76,3 @@ def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> str:
     else:
         remedy = "renew it, as with cloudctl init --renew"
     return f"{subject} {flaw} ({remedy})"
-
-
-def why_chain_is_out_of_date(chain: Sequence[x509.Certificate]) -> str:
-    """Return :func:`why_out_of_date` of the first certificate with wrong dates. A chain begins with the server's own certificate."""
-    for depth, certificate in enumerate(chain):
-        if reason := why_out_of_date(certificate, is_ca=depth > 0):
-            return reason
-    return ""

@@ -7,24 +7,24 @@ Host names are not checked, because the acceptor cannot know the dialler's host 
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Callable
-from contextlib import suppress
-from pathlib import Path
-from typing import TypeAlias
+from functools import partial
 
 from attrs import frozen
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
-from OpenSSL import SSL, crypto
-from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator
-from twisted.protocols.tls import TLSMemoryBIOProtocol
-from zope.interface import implementer
 
-from minicloud.common.trust import EXPIRED, NOT_YET_VALID, why_out_of_date
-
-_Key: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
+from minicloud.common.tls.contexts import new_context
+from minicloud.common.tls.errors import WRONG_USAGE, UntrustedCertificate, tls_reason
+from minicloud.common.tls.files import (
+    BAD_FILE,
+    check_authority_file,
+    check_certificates,
+    check_key,
+    use_certificate,
+    why_file_is_bad,
+)
+from minicloud.common.trust import EXPIRED, NOT_YET_VALID
 
 RECORD_TYPES = (b"\x15", b"\x16")
 """The first byte of an alert, and of a handshake (RFC 8446, section 5.1)."""
@@ -38,13 +38,17 @@ _NOT_TLS = ("wrong version number", "packet length too long", "record layer fail
 _FLAWS = {
     NOT_YET_VALID: "is not valid yet",
     EXPIRED: "has expired",
-    26: "lacks serverAuth or clientAuth in its extendedKeyUsage",
+    WRONG_USAGE: "lacks serverAuth or clientAuth in its extendedKeyUsage",
 }
 """By OpenSSL's ``X509_V_ERR_…``."""
 
 
-class _Untrusted(SSL.Error):
-    """Why we refuse a certificate. OpenSSL's own error says only that we do. Twisted needs it in OpenSSL's form."""
+@frozen
+class PeerContext:
+    """The loaded files. ``ssl`` needs them once for each direction."""
+
+    accepting: ssl.SSLContext
+    dialling: ssl.SSLContext
 
 
 class PeerTlsError(Exception):
@@ -62,50 +66,57 @@ class PeerTls:
     ca_file: str
     """The certificate of the cluster's CA. That CA must issue certificates only to members."""
 
-    def load(self) -> SSL.Context:
+    def load(self) -> PeerContext:
         """Read the files.
 
         Raises:
             PeerTlsError: one of them cannot be used.
         """
-        context = SSL.Context(SSL.TLS_METHOD)
+        _load("certificate", self.certificate_file, check_certificates)
+        _load(self._expected_key, self.key_file, check_key)
+        _load("CA certificate", self.ca_file, check_authority_file)
+        return PeerContext(accepting=self._context(is_server=True), dialling=self._context(is_server=False))
+
+    @property
+    def _expected_key(self) -> str:
+        return f"unencrypted private key of {self.certificate_file}"
+
+    def _context(self, *, is_server: bool) -> ssl.SSLContext:
+        context = new_context(is_server=is_server)
         # Both sides are minicloud: older versions of TLS are not needed, and sessions are never resumed.
-        context.set_min_proto_version(SSL.TLS1_3_VERSION)
-        context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_COMPRESSION)
-        context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
-        _load("certificate", self.certificate_file, context.use_certificate_chain_file)
-        key = f"unencrypted private key of {self.certificate_file}"
-        _load(key, self.key_file, lambda path: context.use_privatekey(_read_key(path)))
-        _load(key, self.key_file, lambda _: context.check_privatekey())
+        context.minimum_version = ssl.TLSVersion.TLSv1_3
+        if is_server:
+            context.num_tickets = 0
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_REQUIRED
+        _load(self._expected_key, self.key_file, partial(use_certificate, context, self.certificate_file))
         _load("CA certificate", self.ca_file, context.load_verify_locations)
-        context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, _as_openssl_says)
         return context
 
 
-@implementer(IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator)
 class PeerConnections:
-    """Makes the TLS side of each connection, in both directions. Raises PeerTlsError if a file cannot be used."""
+    """Has the contexts for new connections. Raises PeerTlsError if a file cannot be used."""
 
     def __init__(self, files: PeerTls) -> None:
         self.context = files.load()
         """Replace it when the files are renewed. Open connections keep the old one."""
 
-    def clientConnectionForTLS(self, protocol: TLSMemoryBIOProtocol) -> SSL.Connection:
-        """Return the TLS side of a connection that this node dialled."""
-        return SSL.Connection(self.context, None)
+    def dialling(self) -> ssl.SSLContext:
+        """Return the context for a connection that this node dials."""
+        return self.context.dialling
 
-    def serverConnectionForTLS(self, protocol: TLSMemoryBIOProtocol) -> SSL.Connection:
-        """Return the TLS side of a connection that this node accepted."""
-        return SSL.Connection(self.context, None)
+    def accepting(self) -> ssl.SSLContext:
+        """Return the context for a connection that this node accepts."""
+        return self.context.accepting
 
 
-def certificate_names(certificate: crypto.X509 | None) -> frozenset[str]:
+def certificate_names(der: bytes | None) -> frozenset[str]:
     """Return the DNS names in the other side's certificate; empty without a certificate."""
-    if certificate is None:
+    if der is None:
         return frozenset()
     try:
-        extension = certificate.to_cryptography().extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    except (x509.ExtensionNotFound, x509.DuplicateExtension, ValueError):
+        extension = x509.load_der_x509_certificate(der).extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.InvalidVersion, ValueError):
         return frozenset()
     return frozenset(extension.value.get_values_for_type(x509.DNSName))
 
@@ -113,47 +124,29 @@ def certificate_names(certificate: crypto.X509 | None) -> frozenset[str]:
 def _load(what: str, path: str, load: Callable[[str], object]) -> None:
     try:
         load(path)
-    except (SSL.Error, OSError, ValueError, TypeError, UnsupportedAlgorithm) as error:
+    except BAD_FILE as error:
         raise PeerTlsError(
-            f"{path}: expected the {what} for TLS between peers, in PEM ({tls_reason(error)})"
+            f"{path}: expected the {what} for TLS between peers, in PEM ({why_file_is_bad(error)})"
         ) from error
-
-
-def tls_reason(error: Exception) -> str:
-    """Return the reason of an error. OpenSSL's errors are lists of (library, function, reason)."""
-    reasons = error.args[0] if error.args and isinstance(error.args[0], list) else []
-    text = ", ".join(str(reason[-1]) for reason in reasons) or str(error) or type(error).__name__
-    return " ".join(text.split())
 
 
 def why_tls_failed(error: BaseException | None) -> str:
     """Return what is wrong with TLS between two nodes; empty if the connection has ended for another reason."""
-    if isinstance(error, _Untrusted):
-        return tls_reason(error)
-    if not isinstance(error, SSL.Error) or isinstance(error, SSL.SysCallError | SSL.ZeroReturnError):
+    if isinstance(error, UntrustedCertificate):
+        return _why_untrusted(error)
+    if not isinstance(error, ssl.SSLError):
         return ""
     reason = tls_reason(error)
     if any(words in reason for words in _NOT_TLS):
         return f"this node uses TLS between peers, and it does not. {_SAME_ON_ALL}"
     if " alert " in reason:
         return f"it refuses this node's TLS certificate ({reason}). Check tls.peer_cert here, and tls.peer_ca there"
-    return "" if "unexpected eof" in reason else f"TLS has failed ({reason})"
+    return f"TLS has failed ({reason})"
 
 
-def _read_key(path: str) -> _Key:
-    """Read a private key. OpenSSL's own function would ask for a passphrase on the terminal and block."""
-    key = serialization.load_pem_private_key(Path(path).read_bytes(), password=None)
-    if not isinstance(key, _Key):
-        raise ValueError(f"{type(key).__name__} cannot be used for TLS")
-    return key
-
-
-def _as_openssl_says(connection: object, certificate: crypto.X509, error: int, depth: int, is_good: int) -> bool:
-    if is_good:
-        return True
-    if error in (NOT_YET_VALID, EXPIRED):
-        with suppress(ValueError, x509.InvalidVersion):  # OpenSSL is the more lenient of the two parsers.
-            if reason := why_out_of_date(certificate.to_cryptography(), is_ca=depth > 0):
-                raise _Untrusted([("", "", reason)])
-    flaw = _FLAWS.get(error, "is not signed by a CA in this node's tls.peer_ca")
-    raise _Untrusted([("", "", f"its TLS certificate{', or its CA,' if depth and error in _FLAWS else ''} {flaw}")])
+def _why_untrusted(error: UntrustedCertificate) -> str:
+    if error.code in (NOT_YET_VALID, EXPIRED) and (reason := error.why_out_of_date()):
+        return reason
+    if error.code in _FLAWS:
+        return f"its TLS certificate, or its CA, {_FLAWS[error.code]}"
+    return "its TLS certificate is not signed by a CA in this node's tls.peer_ca"

@@ -11,6 +11,7 @@ from typing import TypeVar
 from attrs import frozen
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from OpenSSL import crypto
 from service_identity import CertificateError, VerificationError
@@ -142,7 +143,7 @@ class Chain:
 
 def names_node(node_id: str, certificate: x509.Certificate) -> bool:
     """Return whether peers accept the certificate for that node."""
-    return node_id in certificate_names(crypto.X509.from_cryptography(certificate))
+    return node_id in certificate_names(certificate.public_bytes(Encoding.DER))
 
 
 def names_host(address: Address, certificate: x509.Certificate) -> bool:

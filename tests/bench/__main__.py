@@ -34,6 +34,7 @@ from tests.bench.run import Run
 PARTS = {
     "production": production.measure_production,
     "costs": production.measure_costs,
+    "tls-costs": production.measure_tls_costs,
     "requests": rates.measure_requests,
     "other-requests": rates.measure_other_requests,
     "consul-routes": rates.measure_consul_routes,

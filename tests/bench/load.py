@@ -107,17 +107,29 @@ def grpc_load(
 
 
 def https_load(
-    method: str, port: int, target: str, token: str, connections: int, seconds: int, *, requests: int = 0
+    method: str,
+    port: int,
+    target: str,
+    token: str,
+    connections: int,
+    seconds: int,
+    *,
+    requests: int = 0,
+    value: bytes = VALUE,
+    curve: str = "",
 ) -> Load:
     """Repeat a PUT or a GET over TLS, with h2load: wrk cannot leave out the time for its handshakes.
 
     If ``requests`` is given, make that many instead, and count all of them.
+    With a ``curve``, each request has a new connection, whose key exchange uses that curve.
     """
     options = ["--h1", "-H", f":method: {method}", "-H", f"Authorization: Bearer {token}"]
+    if curve:
+        options += [f"--groups={curve}", "-H", "Connection: close"]
     with tempfile.TemporaryDirectory() as folder:
         if method == "PUT":
             body = Path(folder, "body")
-            body.write_bytes(VALUE)
+            body.write_bytes(value)
             options += ["-d", str(body)]
         load, _ = _h2load(f"https://127.0.0.1:{port}{target}", connections, seconds, options, requests)
     return load

@@ -7,7 +7,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from operator import methodcaller
 
-from tests.bench.load import KEY, LISTED_KEYS, Load, https_load
+from attrs import frozen
+
+from tests.bench.load import KEY, LISTED_KEYS, VALUE, Load, https_load
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
 from tests.bench.rates import CLIENTS, LOADS
 from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
@@ -17,9 +19,50 @@ System = Minicloud | Etcd | Consul
 FORWARDED = "PUT through a follower"
 LISTING = f"listing of {len(LISTED_KEYS):,} keys"
 
-FORWARDS_PER_SECOND = {1: 400, 16: 1600}
-"""Roughly, on two cores, by the number of clients. It turns ``--seconds`` into a number of requests.
-The clients are few, because the processor time of their handshakes is counted, too."""
+LARGE_VALUE = b"v" * 500_000
+
+
+@frozen
+class CountedLoad:
+    """A number of requests over TLS. A timed load has a warm-up, whose requests are not counted."""
+
+    what: str
+    method: str
+    clients: int
+    per_second: int
+    """Roughly, on two cores. It turns ``--seconds`` into a number of requests."""
+    on_follower: bool = False
+    value: bytes = VALUE
+    curve: str = ""
+
+    def make(self, seconds: int, system: Minicloud) -> Load:
+        port = system.follower() if self.on_follower else system.leader()
+        count = self.per_second * seconds
+        return https_load(
+            self.method,
+            port,
+            f"/kv/{KEY}",
+            system.token,
+            self.clients,
+            seconds,
+            requests=count,
+            value=self.value,
+            curve=self.curve,
+        )
+
+
+TLS_LOADS = (
+    CountedLoad("PUT", "PUT", clients=1, per_second=600),
+    CountedLoad("PUT", "PUT", clients=CLIENTS, per_second=6400),
+    CountedLoad("linearizable GET", "GET", clients=1, per_second=1500),
+    CountedLoad("linearizable GET", "GET", clients=CLIENTS, per_second=9600),
+    CountedLoad("GET on a new connection, X25519", "GET", clients=1, per_second=300, curve="X25519"),
+    CountedLoad("GET on a new connection, P-384", "GET", clients=1, per_second=150, curve="P-384"),
+    CountedLoad(FORWARDED, "PUT", clients=1, per_second=400, on_follower=True),
+    CountedLoad(FORWARDED, "PUT", clients=16, per_second=1600, on_follower=True),
+    CountedLoad("PUT of 500 kB", "PUT", clients=1, per_second=30, value=LARGE_VALUE),
+    CountedLoad("GET of 500 kB", "GET", clients=1, per_second=300),  # reads what the row above wrote
+)
 
 
 def _prepare(systems: Sequence[System]) -> None:
@@ -52,24 +95,27 @@ def measure_production(run: Run) -> None:
 
 def measure_costs(run: Run) -> None:
     """the processor time of all nodes for each request, to compare with --checkout"""
-
-    def row(what: str, clients: int, systems: Sequence[Minicloud], load: Callable[[Minicloud], Load]) -> None:
-        measures = {system.name: partial(system.cost_us, partial(load, system)) for system in systems}
-        print_row(what, clients, *cost_cells(list(run.alternate(measures).values()), "{:,.0f} µs"))
-
-    def forward(system: Minicloud, clients: int) -> Load:
-        """Count the requests, not the time: a load that is timed has a warm-up, whose requests are not counted."""
-        count = FORWARDS_PER_SECOND[clients] * run.seconds
-        return https_load("PUT", system.follower(), f"/kv/{KEY}", system.token, clients, run.seconds, requests=count)
-
     with run.versions() as systems:
-        _prepare(systems)
-        print_head("processor time of all nodes", "clients", *rate_columns([system.name for system in systems]))
+        _begin_costs(systems)
         for method, what in LOADS.items():
             for clients in (1, CLIENTS):
-                row(what, clients, systems, methodcaller("load", method, clients, run.seconds))
+                print_row(what, clients, *_costs(run, systems, methodcaller("load", method, clients, run.seconds)))
+
+
+def measure_tls_costs(run: Run) -> None:
+    """the same with TLS and tokens, also for new connections, forwarding and large values"""
     with run.versions(run.as_in_production) as systems:
-        _prepare(systems)
-        for clients in FORWARDS_PER_SECOND:
-            row(f"{FORWARDED}, with TLS", clients, systems, partial(forward, clients=clients))
-        row(f"{LISTING}, with TLS", 1, systems, methodcaller("load_with_listings", run.seconds))
+        _begin_costs(systems)
+        print_row(LISTING, 1, *_costs(run, systems, methodcaller("load_with_listings", run.seconds)))
+        for load in TLS_LOADS:
+            print_row(load.what, load.clients, *_costs(run, systems, partial(load.make, run.seconds)))
+
+
+def _begin_costs(systems: Sequence[Minicloud]) -> None:
+    _prepare(systems)
+    print_head("processor time of all nodes", "clients", *rate_columns([system.name for system in systems]))
+
+
+def _costs(run: Run, systems: Sequence[Minicloud], load: Callable[[Minicloud], Load]) -> list[str]:
+    measures = {system.name: partial(system.cost_us, partial(load, system)) for system in systems}
+    return cost_cells(list(run.alternate(measures).values()), "{:,.0f} µs")

@@ -11,7 +11,6 @@ from minicloud.http.output import do_nothing
 from minicloud.http.problems import Problem
 from minicloud.http.server import Server
 from minicloud.http.sockets import listen
-from minicloud.service.https import HttpsAcceptor
 
 LARGE = bytes(range(256)) * 16384
 
@@ -23,7 +22,7 @@ class Port:
         self.echo = Echo()
         self.echo.routes[b"/large"] = lambda request: Response(200, LARGE)
         self.server = Server(self.echo, reactor, ServerLimits(), RequestCounts(do_nothing), "test")
-        factory = self.server if tls is None else HttpsAcceptor(tls, False, self.server)
+        factory = self.server if tls is None else tls.wrap(self.server)
         self.listening = listen(reactor, 0, factory, 50, "127.0.0.1")
         self.address = ("127.0.0.1", self.listening.getHost().port)
 

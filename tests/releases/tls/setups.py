@@ -72,6 +72,8 @@ class Setup:
     saved: Callable[[bytes], bytes] = bytes
     """Changes each of minicloud's files."""
     key_format: PrivateFormat = PrivateFormat.PKCS8
+    has_one_file: bool = False
+    """Whether the key and the certificate share a file."""
     host: str = HOST
     """What an HTTPS client connects to."""
 
@@ -102,9 +104,11 @@ def write_files(folder: Path, setup: Setup) -> Files:
         return folder / name
 
     key = _key_of(setup.own).private_bytes(Encoding.PEM, setup.key_format, NoEncryption())
+    chain = pem_of(*_chain_of(setup.own))
+    cert = write("cert.pem", key + chain if setup.has_one_file else chain)
     return Files(
-        cert=write("cert.pem", pem_of(*_chain_of(setup.own))),
-        key=write("key.pem", key),
+        cert=cert,
+        key=cert if setup.has_one_file else write("key.pem", key),
         ca=write("ca.pem", pem_of(*setup.trusted)) if setup.trusted else None,
     )
 

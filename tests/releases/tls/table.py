@@ -242,6 +242,7 @@ FILES = {
     "a final Ctrl-Z": Row(Setup(saved=lambda pem: pem + b"\x1a"), YES),
     "spaces at the ends of lines": Row(Setup(saved=lambda pem: pem.replace(b"\n", b" \r\n")), YES),
     "a key in OpenSSL's old format": Row(Setup(key_format=PrivateFormat.TraditionalOpenSSL), https=YES, peers=YES),
+    "the key in the certificate's file": Row(Setup(own=CHAINED, has_one_file=True), https=YES, peers=YES),
     "cut off": Row(Setup(own=CHAINED, trusted=[ROOT, STRANGER], saved=lambda pem: pem[:-60], system=ROOT), NO),
     "empty": Row(Setup(saved=lambda pem: b"", system=ROOT), NO),
 }

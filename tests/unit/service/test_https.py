@@ -2,6 +2,7 @@
 
 import contextlib
 import gc
+import ssl
 from pathlib import Path
 
 import pytest
@@ -10,10 +11,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from OpenSSL import SSL
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.testing import StringTransport
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from minicloud.common.errors import StartError
+from minicloud.common.tls.session import Session
 from minicloud.config import TlsSettings
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 from tests.support.certificates import Authority
@@ -31,15 +32,14 @@ def received_certificates(connections: HttpsConnections, authority: Path) -> lis
     context = SSL.Context(SSL.TLS_CLIENT_METHOD)
     context.load_verify_locations(str(authority))
     context.set_verify(SSL.VERIFY_PEER, lambda *arguments: bool(arguments[-1]))
-    client, server = SSL.Connection(context, None), connections.serverConnectionForTLS(None)
+    client = SSL.Connection(context, None)
     client.set_connect_state()
-    server.set_accept_state()
-    for _ in range(4):
-        for one, other in ((client, server), (server, client)):
-            with contextlib.suppress(SSL.WantReadError):
-                one.do_handshake()
-            with contextlib.suppress(SSL.WantReadError):
-                other.bio_write(one.bio_read(65536))
+    server = Session(connections.context)
+    while not server.is_established:
+        with contextlib.suppress(SSL.WantReadError):
+            client.do_handshake()
+        server.decrypt(client.bio_read(65536))
+        client.bio_write(server.take_output())
     return list(client.get_peer_cert_chain() or ())
 
 
@@ -92,12 +92,13 @@ def test_a_key_with_a_passphrase_is_rejected_without_a_prompt(tmp_path: Path) ->
 
 
 @pytest.mark.thorough
-def test_an_aborted_handshake_leaves_no_garbage(tmp_path: Path) -> None:
+@pytest.mark.parametrize("received", [b"", b"GET / HTTP/1.1\r\n\r\n"])
+def test_an_aborted_handshake_leaves_no_garbage(tmp_path: Path, received: bytes) -> None:
     cert, key = Authority(tmp_path).issue("node1")
-    factory = TLSMemoryBIOFactory(server_tls(TlsSettings(cert=cert, key=key)), False, Factory.forProtocol(Protocol))
+    factory = server_tls(TlsSettings(cert=cert, key=key)).wrap(Factory.forProtocol(Protocol))
 
     def tls_sides() -> int:
-        return sum(isinstance(each, SSL.Connection) for each in gc.get_objects())
+        return sum(isinstance(each, ssl.SSLObject) for each in gc.get_objects())
 
     gc.collect()
     before = tls_sides()
@@ -105,6 +106,7 @@ def test_an_aborted_handshake_leaves_no_garbage(tmp_path: Path) -> None:
     try:
         protocol = factory.buildProtocol(None)
         protocol.makeConnection(StringTransport())
+        protocol.dataReceived(received)
         assert tls_sides() == before + 1
         protocol.connectionLost(Failure(ConnectionResetError()))
         assert tls_sides() == before

@@ -2,6 +2,7 @@
 
 import socket
 from typing import Any
+from unittest.mock import ANY, Mock
 
 import pytest
 import pytest_twisted
@@ -15,7 +16,7 @@ from twisted.internet.interfaces import IHostnameResolver
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
-from twisted.web.client import URI, Agent, BrowserLikePolicyForHTTPS
+from twisted.web.client import URI, Agent
 from twisted.web.error import SchemeNotSupported
 from zope.interface import implementer
 
@@ -55,13 +56,13 @@ class Stage:
 
     reactor: MemoryReactorClock = field(factory=MemoryReactorClock)
     names: Names = field(factory=Names)
-    policy: Any = None
+    context: Any = None
 
     def __attrs_post_init__(self) -> None:
         self.reactor.installNameResolver(self.names)
 
     def connect(self, uri: bytes) -> Deferred[Any]:
-        endpoints = HttpEndpoints(self.reactor, self.policy, TIMEOUT_S)
+        endpoints = HttpEndpoints(self.reactor, self.context, TIMEOUT_S)
         return endpoints.endpointForURI(URI.fromBytes(uri)).connect(Factory.forProtocol(Protocol))
 
     def attempts(self) -> list[tuple[str, int, float]]:
@@ -181,28 +182,25 @@ def test_a_container_name_with_an_underscore_is_looked_up(stage: Stage) -> None:
 
 
 def test_a_name_that_no_certificate_can_have_is_rejected_with_https(stage: Stage) -> None:
-    stage.policy = BrowserLikePolicyForHTTPS()
     with pytest.raises(ValueError, match="certificates cannot contain the name 'node_1'; use another name with HTTPS"):
         stage.connect(b"https://node_1:9001/")
 
 
 @pytest.mark.parametrize(("host", "lookups"), [(b"127.0.0.1", 0), (b"[::1]", 0), (b"[fe80::1%lo]", 0), (b"node1", 1)])
 def test_the_certificate_must_be_for_the_host_in_the_url(stage: Stage, host: bytes, lookups: int) -> None:
-    class Policy(BrowserLikePolicyForHTTPS):
-        checked: list[tuple[bytes, int]] = []
-
-        def creatorForNetloc(self, hostname: bytes, port: int) -> Any:
-            self.checked.append((hostname, port))
-            return super().creatorForNetloc(hostname, port)
-
-    stage.policy = Policy()
+    stage.context = Mock()
     stage.connect(b"https://%b:9001/" % host).addErrback(lambda _: None)
-    assert Policy.checked == [(host.strip(b"[]").partition(b"%")[0], 9001)]
     assert (len(stage.names.lookups), len(stage.attempts())) == (lookups, 1 - lookups)
+    if lookups:
+        stage.names.respond(IPv4Address("TCP", "127.0.0.1", 9001))
+        stage.reactor.advance(0)
+    stage.reactor.tcpClients[0][2].buildProtocol(None)
+    name = host.strip(b"[]").partition(b"%")[0].decode()
+    stage.context().wrap_bio.assert_called_once_with(ANY, ANY, False, name)
 
 
 def test_a_client_that_is_cancelled_during_a_lookup_tries_no_other_server(stage: Stage) -> None:
-    agent = Agent.usingEndpointFactory(stage.reactor, HttpEndpoints(stage.reactor, stage.policy, TIMEOUT_S))
+    agent = Agent.usingEndpointFactory(stage.reactor, HttpEndpoints(stage.reactor, stage.context, TIMEOUT_S))
     client = TwistedClient(["silent:9001", "other:9001"], reactor=stage.reactor, agent=agent)
     outcome = Deferred.fromCoroutine(client.put("k", b"v"))
     outcome.cancel()

@@ -1,9 +1,9 @@
 """Errors that prove that nothing of a request was sent, and other errors."""
 
 from socket import gaierror
+from ssl import SSLError
 
 import pytest
-from OpenSSL import SSL
 from twisted.internet import error
 from twisted.internet.defer import CancelledError
 from twisted.python.failure import Failure
@@ -15,7 +15,7 @@ from minicloud.http.outgoing.connecting import HandshakeFailed
 from minicloud.http.outgoing.sender import InvalidRequest, never_sent, reason_of, was_cancelled
 from tests.support.scripted_servers import Network
 
-REJECTED_CERTIFICATE = SSL.Error([("SSL routines", "", "certificate verify failed")])
+REJECTED_CERTIFICATE = SSLError(1, "certificate verify failed")
 
 
 def wrapped(wrapper: type[Exception], cause: BaseException) -> BaseException:
@@ -52,7 +52,7 @@ def test_these_errors_prove_that_nothing_was_sent(failed: BaseException, reason:
         wrapped(ResponseNeverReceived, error.ConnectingCancelledError(None)),
         wrapped(ResponseFailed, CancelledError()),
         wrapped(ResponseFailed, ParseError("wrong number of parts", b"certificate verify failed")),
-        wrapped(ResponseFailed, SSL.Error([("SSL routines", "", "tlsv1 alert unknown ca")])),
+        wrapped(ResponseFailed, SSLError(1, "tlsv1 alert unknown ca")),
         wrapped(RequestTransmissionFailed, error.ConnectionDone()),
         wrapped(RequestGenerationFailed, ValueError()),
         CancelledError(),

@@ -1,11 +1,11 @@
 """Connections with TLS. If the handshake fails, nothing of a request was sent."""
 
 from pathlib import Path
+from ssl import SSLError
 from typing import Any
 
 import pytest
 from attrs import define, field
-from OpenSSL import SSL
 from twisted.internet import ssl
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectingCancelledError, ConnectionDone, ConnectionRefusedError
@@ -14,9 +14,11 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from twisted.test import iosim
-from twisted.web.client import URI, BrowserLikePolicyForHTTPS
+from twisted.web.client import URI
 
 from minicloud.common.limits import CONNECT_TIMEOUT_S
+from minicloud.common.tls.contexts import client_context
+from minicloud.common.tls.errors import UntrustedCertificate
 from minicloud.http.outgoing.connecting import HANDSHAKE_TIMEOUT_S, HandshakeFailed, HttpEndpoints, why_it_failed
 from minicloud.http.outgoing.sender import NotSent, never_sent, reason_of, was_cancelled
 from tests.support.certificates import Authority
@@ -51,7 +53,7 @@ class Stage:
     pump: Any = None
 
     def connect(self) -> Deferred[Any]:
-        endpoints = HttpEndpoints(self.reactor, BrowserLikePolicyForHTTPS(), CONNECT_TIMEOUT_S)
+        endpoints = HttpEndpoints(self.reactor, client_context, CONNECT_TIMEOUT_S)
         endpoint = endpoints.endpointForURI(URI.fromBytes(b"https://127.0.0.1:9001/"))
         return endpoint.connect(factory_for(self.protocol)).addCallbacks(self.connected.append, self.failures.append)
 
@@ -106,6 +108,15 @@ def test_the_connection_can_be_used_after_the_handshake(stage: Stage) -> None:
     stage.server.transport.loseConnection()
     stage.pump.flush()
     assert stage.protocol.events[-1] == "lost"
+
+
+def test_a_connection_closes_without_waiting_for_the_server(stage: Stage) -> None:
+    """A watch pauses its connection between reads, so it would not see the server's answer."""
+    stage.connect()
+    stage.accept(stage.context())
+    stage.pump.flush()
+    stage.protocol.transport.loseConnection()
+    assert stage.pump.clientIO.disconnecting
 
 
 def test_a_handshake_has_a_timeout(stage: Stage) -> None:
@@ -179,13 +190,11 @@ def test_a_failed_handshake_proves_that_nothing_was_sent(stage: Stage, response:
 @pytest.mark.parametrize(
     ("error", "reason"),
     [
-        (
-            SSL.Error([("a", "", "b"), ("SSL routines", "", "certificate verify failed")]),
-            "its TLS certificate is not trusted",
-        ),
-        (SSL.Error([]), "the server does not seem to use TLS ([])"),
-        (SSL.Error(), "the server does not seem to use TLS (Error)"),
-        (SSL.SysCallError(104, "ECONNRESET"), "the server does not seem to use TLS ((104, 'ECONNRESET'))"),
+        (UntrustedCertificate(20), "its TLS certificate is not trusted"),
+        (UntrustedCertificate(10, [b"malformed"]), "its TLS certificate is not trusted"),
+        (SSLError(1, "[SSL] unknown error (_ssl.c:992)"), "the server does not seem to use TLS (unknown error)"),
+        (SSLError(1, ""), "the server does not seem to use TLS (SSLError)"),
+        (OSError(104, "ECONNRESET"), "the server does not seem to use TLS ([Errno 104] ECONNRESET)"),
         (ConnectionDone(), "the server does not seem to use TLS (Connection was closed cleanly)"),
     ],
 )

@@ -6,15 +6,14 @@ import select
 import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import Factory, Protocol
-from twisted.protocols.tls import TLSMemoryBIOProtocol
 
-from minicloud.peer import prompt_tls
 from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.peer.tls import PeerConnections
 from tests.support.certificates import Authority
@@ -95,24 +94,50 @@ async def test_an_aborted_connection_does_not_look_complete(tmp_path: Path) -> N
         assert not ends["dialler"].end.check(ConnectionDone)
 
 
-@pytest.mark.parametrize("missing", ["dataBuffer", "_tempDataLen"])
 @pytest_twisted.ensureDeferred
-async def test_without_an_inner_name_of_twisted_all_goes_through_the_transport(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, missing: str
+async def test_without_a_usable_socket_all_goes_through_the_transport(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    names = tuple("renamed" if name == missing else name for name in prompt_tls._BUFFER_NAMES)
-    monkeypatch.setattr(prompt_tls, "_BUFFER_NAMES", names)
+    monkeypatch.setattr("minicloud.common.tls.connection.plain_socket", lambda transport: None)  # as with IOCP
     async with connection_in(tmp_path) as ends:
         ends["dialler"].transport.write(b"entries")
         assert not ends["acceptor"].has_unread_bytes(timeout_s=0.01)
         await until(lambda: ends["acceptor"].received == b"entries", "it arrives later")
 
 
+def write_until_paused(end: End) -> tuple[Mock, int]:
+    """Fill the socket, without letting the reactor run. Return the producer, and its bytes."""
+    end.transport.transport.getHandle().setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16_384)
+    producer = Mock()
+    end.transport.registerProducer(producer, True)
+    sent_bytes = 0
+    while not producer.pauseProducing.called:
+        assert sent_bytes < 20_000_000
+        end.transport.write(bytes(10_000))
+        sent_bytes += 10_000
+    return producer, sent_bytes
+
+
 @pytest_twisted.ensureDeferred
-async def test_if_twisted_no_longer_calls_our_method_all_goes_through_the_transport(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(prompt_tls.PromptTls, "_flushSendBIO", TLSMemoryBIOProtocol._flushSendBIO)
+async def test_a_producer_is_paused_until_the_other_side_has_read(tmp_path: Path) -> None:
     async with connection_in(tmp_path) as ends:
-        ends["dialler"].transport.write(b"entries")
-        await until(lambda: ends["acceptor"].received == b"entries", "it arrives")
+        producer, sent_bytes = write_until_paused(ends["acceptor"])
+        producer.resumeProducing.assert_not_called()
+        await until(lambda: len(ends["dialler"].received) == sent_bytes, "all arrives")
+        producer.resumeProducing.assert_called_once()
+        ends["acceptor"].transport.write(b"at once again")
+        assert ends["dialler"].has_unread_bytes(timeout_s=30)
+    producer.stopProducing.assert_called_once()
+
+
+@pytest.mark.parametrize("closes_tcp_too", [False, True])
+@pytest_twisted.ensureDeferred
+async def test_closing_sends_the_backlog_first(tmp_path: Path, closes_tcp_too: bool) -> None:
+    async with connection_in(tmp_path) as ends:
+        _, sent_bytes = write_until_paused(ends["acceptor"])
+        ends["acceptor"].transport.loseConnection()
+        if closes_tcp_too:
+            ends["acceptor"].transport.transport.loseConnection()
+        await until(lambda: ends["dialler"].end and ends["acceptor"].end, "both ends are closed")
+        assert len(ends["dialler"].received) == sent_bytes
+        assert ends["dialler"].end.check(ConnectionDone)

@@ -1,0 +1,221 @@
+"""Puts a TLS session between a TCP transport and a protocol."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from twisted.internet.error import ConnectionDone, ConnectionLost
+from twisted.internet.interfaces import (
+    IAddress,
+    IHalfCloseableProtocol,
+    IHandshakeListener,
+    IProtocolFactory,
+    IPushProducer,
+    ISSLTransport,
+    ITCPTransport,
+)
+from twisted.internet.protocol import Protocol, connectionDone
+from twisted.protocols.policies import WrappingFactory
+from twisted.python.components import proxyForInterface
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from minicloud.common.tls.prompt_writer import PromptWriter, plain_socket
+from minicloud.common.tls.session import Session
+
+# Base classes that pass methods such as ``getPeer`` and ``pauseProducing`` on to the TCP transport.
+_TcpMethods: Any = proxyForInterface(ITCPTransport, "transport")
+_ReadingMethods: Any = proxyForInterface(IPushProducer, "transport")
+
+
+class TlsFactory(WrappingFactory[Any]):
+    """Wraps connections in TLS. Each calls ``context``, and so gets the newest certificates."""
+
+    noisy = False
+
+    def __init__(self, wrapped: IProtocolFactory, context: Callable[[], ssl.SSLContext]) -> None:
+        super().__init__(wrapped)  # type: ignore[no-untyped-call]
+        self._context = context
+
+    def buildProtocol(self, addr: IAddress | None) -> Any:
+        """Return a protocol, or None if the wrapped factory rejects the connection."""
+        protocol = self.wrappedFactory.buildProtocol(addr)
+        if protocol is None:
+            return None
+        kind = _HalfCloseableConnection if IHalfCloseableProtocol.providedBy(protocol) else TlsConnection
+        return kind(protocol, Session(self._context()))
+
+
+@implementer(ISSLTransport)
+class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[misc]
+    """The protocol of a TCP transport, and the transport of ``wrapped``.
+
+    ``wrapped`` is connected before the handshake. What it writes waits until that has succeeded.
+
+    - ``sends_at_once``: see ``prompt_writer``.
+    - ``lingers``: whether ``loseConnection`` waits until the other side closes, too. Closing with
+      unread bytes resets TCP, which can destroy our last output. ``wrapped`` must limit that wait.
+    """
+
+    transport: Any
+
+    def __init__(self, wrapped: Any, session: Session, *, sends_at_once: bool = True, lingers: bool = True) -> None:
+        self.wrapped = wrapped
+        self.disconnecting = False
+        self._session: Session | None = session
+        """None once the connection is aborted or lost."""
+        self._sends_at_once = sends_at_once
+        self._lingers = lingers
+        self._writer: Any = None
+        """A PromptWriter, or the TCP transport."""
+        self._producer: IPushProducer | None = None
+        self._held = b""
+        """What was written during a handshake."""
+        self._has_input_ended = False
+
+    # As a protocol
+
+    def connectionMade(self) -> None:
+        """Connect ``wrapped``, and begin the handshake."""
+        own_socket = plain_socket(self.transport) if self._sends_at_once else None
+        self._writer = self.transport if own_socket is None else PromptWriter(self.transport, own_socket)
+        self.wrapped.makeConnection(self)
+        self.dataReceived(b"")
+
+    def dataReceived(self, data: bytes) -> None:
+        """Decrypt all complete records, and pass them on."""
+        session = self._session
+        if session is None:
+            return
+        was_established = session.is_established
+        plain = session.decrypt(data)
+        if self._held:
+            self._send_held(session)
+        self._flush(session)
+        if session.is_established and not was_established and IHandshakeListener.providedBy(self.wrapped):
+            self.wrapped.handshakeCompleted()
+        # Each call of ``wrapped`` may have aborted the connection.
+        if plain and self._session is not None:
+            self.wrapped.dataReceived(plain)
+        if session.has_close_notify and self._session is not None:
+            self._on_close_notify()
+
+    def _on_close_notify(self) -> None:
+        self._has_input_ended = True
+        self.loseConnection()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Tell ``wrapped``. Without a close_notify, the end is not clean: data may be missing."""
+        if self._session is not None:
+            if self._session.error is not None:
+                reason = Failure(self._session.error)
+            elif self._session.has_close_notify:
+                reason = Failure(ConnectionDone())
+            else:
+                reason = Failure(ConnectionLost())
+        wrapped = self.wrapped
+        # Free the memory now. The garbage collector would find these cycles much later.
+        self.wrapped = None
+        self._producer = None
+        self._session = None
+        self.connected = 0
+        if isinstance(self._writer, PromptWriter):
+            self._writer.stopProducing()
+        wrapped.connectionLost(reason)
+
+    # As a transport
+
+    def write(self, data: bytes) -> None:
+        """Encrypt and send."""
+        session = self._session
+        if session is None or self.disconnecting:
+            return
+        if self._held:
+            self._held += data
+        else:
+            self._held = session.encrypt(data)
+            self._flush(session)
+        if self._held and self._producer is not None:
+            self._producer.pauseProducing()
+
+    def writeSequence(self, data: Iterable[bytes]) -> None:
+        """Encrypt and send."""
+        self.write(b"".join(data))
+
+    def _send_held(self, session: Session) -> None:
+        self._held = session.encrypt(self._held)
+        if self._held:
+            return
+        if self.disconnecting:
+            self._close(session)
+        elif self._producer is not None:
+            self._producer.resumeProducing()
+
+    def _flush(self, session: Session) -> None:
+        """Send the session's output. After an error, that is an alert, and the connection closes."""
+        if output := session.take_output():
+            self._writer.write(output)
+        if session.error is not None:
+            self.transport.loseConnection()
+
+    def loseConnection(self) -> None:
+        """Send what was written, then a close_notify, and close."""
+        session = self._session
+        if session is None:
+            return
+        self.disconnecting = True
+        if not self._held:
+            self._close(session)
+        elif self._has_input_ended or not self._lingers:
+            self.transport.loseConnection()  # without a close_notify, because output is missing
+
+    def _close(self, session: Session) -> None:
+        session.close()
+        self._flush(session)
+        if self._has_input_ended or not (self._lingers and session.is_established):
+            self.transport.loseConnection()
+
+    def abortConnection(self) -> None:
+        """Reset the connection. A close_notify would tell the other side that it has everything."""
+        self.disconnecting = True
+        self._session = None
+        self.transport.abortConnection()
+
+    def registerProducer(self, producer: IPushProducer, streaming: bool) -> None:
+        """Pause ``producer`` while the other side does not keep up."""
+        assert streaming, "nothing of ours pulls through TLS"
+        self._producer = producer
+        self._writer.registerProducer(producer, streaming)
+
+    def unregisterProducer(self) -> None:
+        """Undo ``registerProducer``."""
+        if self._producer is not None:
+            self._producer = None
+            self._writer.unregisterProducer()
+
+    def getPeerCertificate(self) -> Any:
+        """Return the other side's certificate in DER, or None."""
+        return None if self._session is None else self._session.peer_certificate()
+
+
+@implementer(IHalfCloseableProtocol)
+class _HalfCloseableConnection(TlsConnection):
+    """Lets ``wrapped`` respond after the other side has ended its output, of TCP or of TLS."""
+
+    def _on_close_notify(self) -> None:
+        if self._has_input_ended:
+            self.abortConnection()  # It goes on sending after its end.
+        else:
+            self.readConnectionLost()
+
+    def readConnectionLost(self) -> None:
+        self._has_input_ended = True
+        if self.disconnecting:
+            self.loseConnection()
+        else:
+            self.wrapped.readConnectionLost()
+
+    def writeConnectionLost(self) -> None:
+        """Do nothing: we never close only our side of TCP."""

@@ -1,0 +1,114 @@
+"""The settings of TLS. Python's defaults differ between versions and builds, so none is relied on."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import sys
+from functools import lru_cache
+
+from minicloud.common.trust import openssl_finds_authorities, public_authorities
+
+# The ciphers for TLS 1.2. Level 2 refuses RSA keys below 2,048 bits, and signatures with SHA-1.
+_SERVER_CIPHERS = "DEFAULT:@SECLEVEL=2"
+_CLIENT_CIPHERS = (
+    "ECDHE+AESGCM:ECDHE+CHACHA20:DHE+AESGCM:DHE+CHACHA20:ECDHE+AES:DHE+AES:RSA+AESGCM:RSA+AES"
+    ":!AESCCM8:!aNULL:!DSS:@SECLEVEL=2"
+)
+
+_LINUX_CA_FOLDER = "/etc/ssl/certs"
+_LINUX_CA_FILES = (
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/ca-bundle.pem",
+)
+"""Where distributions keep their CAs. Some builds of Python, such as conda's, look elsewhere."""
+
+_PEM_START = b"-----BEGIN CERTIFICATE-----"
+
+
+def new_context(*, is_server: bool) -> ssl.SSLContext:
+    """Return a context without certificates. A client's checks the server, and trusts no CA yet."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.set_ciphers(_SERVER_CIPHERS if is_server else _CLIENT_CIPHERS)
+    # Not VERIFY_X509_STRICT, which refuses many CAs that are made by hand.
+    # Not VERIFY_X509_PARTIAL_CHAIN either: a chain must end in a root.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
+    context.options |= ssl.OP_NO_COMPRESSION
+    if is_server:
+        context.options |= ssl.OP_NO_RENEGOTIATION
+        context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE  # The client knows what is fast for it.
+    return context
+
+
+def client_context(authority: bytes = b"") -> ssl.SSLContext:
+    """Return the context for HTTPS requests. It is shared, so do not change it.
+
+    It trusts the CAs in ``authority`` (PEM), or else those that the system has at this moment.
+    Raises ssl.SSLError if a certificate in ``authority`` is malformed.
+    """
+    if authority:
+        return _trusting_pem(authority)
+    if not openssl_finds_authorities():
+        return _trusting_store_and(public_authorities())
+    file, folders = _system_places()
+    versions = tuple(map(_version_of, [file, *folders.split(os.pathsep)]))
+    try:
+        return _trusting_places(file, folders, versions)
+    except OSError:  # As for OpenSSL, a missing or invalid file has no CAs.
+        return _trusting_places("", folders, versions)
+
+
+def split_certificates(pem: bytes) -> list[bytes]:
+    """Return each certificate, with any text that follows it."""
+    return [_PEM_START + rest for rest in pem.split(_PEM_START)[1:]]
+
+
+@lru_cache(maxsize=8)
+def _trusting_pem(authority: bytes) -> ssl.SSLContext:
+    context = new_context(is_server=False)
+    # One by one, and in ASCII: there may be comments and byte order marks between them.
+    for certificate in split_certificates(authority):
+        context.load_verify_locations(cadata=certificate.decode("ascii", "ignore"))
+    return context
+
+
+@lru_cache(maxsize=1)
+def _trusting_store_and(file: str) -> ssl.SSLContext:
+    """For Windows and macOS. See ``trust.system_context``."""
+    context = new_context(is_server=False)
+    context.load_default_certs()
+    context.load_verify_locations(file)
+    return context
+
+
+@lru_cache(maxsize=1)
+def _trusting_places(file: str, folders: str, _versions: object) -> ssl.SSLContext:
+    """Loading a system's CAs takes tens of milliseconds, so it is repeated only after a change."""
+    context = new_context(is_server=False)
+    if file:
+        context.load_verify_locations(cafile=file)
+    if folders:
+        context.load_verify_locations(capath=folders)
+    return context
+
+
+def _system_places() -> tuple[str, str]:
+    """Return the file and the folders with the system's CAs. Either variable replaces both."""
+    if "SSL_CERT_FILE" in os.environ or "SSL_CERT_DIR" in os.environ:
+        return os.environ.get("SSL_CERT_FILE", ""), os.environ.get("SSL_CERT_DIR", "")
+    defaults = ssl.get_default_verify_paths()
+    if sys.platform != "linux":
+        return defaults.openssl_cafile, defaults.openssl_capath
+    return next(filter(os.path.isfile, _LINUX_CA_FILES), defaults.openssl_cafile), _LINUX_CA_FOLDER
+
+
+def _version_of(path: str) -> object:
+    """Return a value that changes when a file or a folder does."""
+    try:
+        status = os.stat(path)  # For pathlib, "" is the working folder.
+    except OSError:
+        return None
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns

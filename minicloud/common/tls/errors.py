@@ -1,0 +1,51 @@
+"""Why TLS has failed."""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Sequence
+from contextlib import suppress
+
+from minicloud.common.text import one_line
+from minicloud.common.trust import why_out_of_date
+
+WRONG_USAGE = 26
+"""OpenSSL's ``X509_V_ERR_INVALID_PURPOSE``."""
+
+HOST_MISMATCH = 62
+"""OpenSSL's ``X509_V_ERR_HOSTNAME_MISMATCH``."""
+
+ADDRESS_MISMATCH = 64
+"""OpenSSL's ``X509_V_ERR_IP_ADDRESS_MISMATCH``."""
+
+_AROUND_THE_REASON = re.compile(r"^\[.*?\] | \(_ssl\.c:\d+\)$")
+"""As in ``[SSL: WRONG_VERSION_NUMBER] wrong version number (_ssl.c:992)``."""
+
+
+class UntrustedCertificate(ssl.SSLError):
+    """We refuse the other side's certificate.
+
+    ``code`` is OpenSSL's ``X509_V_ERR_…``. ``chain`` has the certificate and its signers, in DER.
+    """
+
+    def __init__(self, code: int, chain: Sequence[bytes] = ()) -> None:
+        super().__init__(ssl.SSL_ERROR_SSL, "certificate verify failed")
+        self.code = code
+        self.chain = chain
+
+    def why_out_of_date(self) -> str:
+        """Return the first wrong date in the chain, and what to do; "" if none is found."""
+        from cryptography import x509  # It loads slowly, and cloudctl seldom needs it.
+
+        for depth, der in enumerate(self.chain):
+            with suppress(ValueError, x509.InvalidVersion):  # OpenSSL is the more lenient parser.
+                if reason := why_out_of_date(x509.load_der_x509_certificate(der), is_ca=depth > 0):
+                    return reason
+        return ""
+
+
+def tls_reason(error: BaseException | None) -> str:
+    """Return the reason of an error, in a few words."""
+    text = one_line(error)
+    return _AROUND_THE_REASON.sub("", text) if isinstance(error, ssl.SSLError) else text

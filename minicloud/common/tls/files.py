@@ -1,0 +1,54 @@
+"""Checks and loads a node's PEM files.
+
+``ssl`` reads a certificate and its key in one call, and says only "PEM lib" if either is wrong.
+So each file is first checked by a library that names the cause.
+"""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from OpenSSL import SSL, crypto
+
+from minicloud.common.tls.contexts import client_context, split_certificates
+from minicloud.common.tls.errors import tls_reason
+
+BAD_FILE = (SSL.Error, crypto.Error, OSError, ValueError, TypeError, UnsupportedAlgorithm)
+"""What the functions here raise."""
+
+
+def check_certificates(path: str) -> None:
+    """Raise unless a file has a chain of certificates that are strong enough."""
+    SSL.Context(SSL.TLS_METHOD).use_certificate_chain_file(path)
+
+
+def check_key(path: str) -> None:
+    """Raise unless a file has a private key without a passphrase."""
+    serialization.load_pem_private_key(Path(path).read_bytes(), password=None)
+
+
+def check_authority_file(path: str) -> None:
+    """Raise unless a file has whole certificates."""
+    SSL.Context(SSL.TLS_METHOD).load_verify_locations(path)
+
+
+def check_authority_pem(pem: bytes) -> None:
+    """Raise unless HTTPS requests can trust these certificates."""
+    for certificate in split_certificates(pem):
+        crypto.load_certificate(crypto.FILETYPE_PEM, certificate)
+    client_context(pem)
+
+
+def use_certificate(context: ssl.SSLContext, path: str, key_path: str) -> None:
+    """Let a context show a certificate. Raises if the key belongs to another."""
+    # Without a password, OpenSSL would ask for one on the terminal, and block.
+    context.load_cert_chain(path, key_path, password="")
+
+
+def why_file_is_bad(error: Exception) -> str:
+    """Return the reason of a BAD_FILE. pyOpenSSL's errors are lists of (library, function, reason)."""
+    entries = error.args[0] if error.args and isinstance(error.args[0], list) else []
+    return ", ".join(str(entry[-1]) for entry in entries) or tls_reason(error)

@@ -1,0 +1,78 @@
+"""Sends at once, without waiting for the reactor.
+
+A TCP transport keeps what is written until the next poll, which comes after the leader has synced
+its log. The followers would begin their syncs only then, so a lone write would wait for two syncs.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Any
+
+from twisted.internet.interfaces import IPullProducer, IPushProducer, ISystemHandle
+from zope.interface import implementer
+
+
+def plain_socket(transport: object) -> socket.socket | None:
+    """Return the socket of a TCP transport; None with TLS, or if a send could block."""
+    handle = transport.getHandle() if ISystemHandle.providedBy(transport) else None
+    return handle if isinstance(handle, socket.socket) and handle.gettimeout() == 0 else None
+
+
+@implementer(IPullProducer)
+class PromptWriter:
+    """Replaces the writing side of a TCP transport, and writes directly to its socket.
+
+    If the socket is full, the transport gets the rest, and all that follows. Meanwhile this object
+    is the transport's pull producer, and so learns when that backlog is sent.
+    """
+
+    def __init__(self, tcp: Any, own_socket: socket.socket) -> None:
+        self._tcp = tcp
+        self._socket = own_socket
+        self._backlog_bytes = 0
+        self._producer: IPushProducer | None = None
+        self._is_producer_paused = False
+
+    def write(self, data: bytes) -> None:
+        """Send data after all earlier data."""
+        if not self._backlog_bytes:
+            try:
+                sent_bytes = self._socket.send(data)
+            except OSError:
+                sent_bytes = 0  # the socket is full or closed: the transport deals with that
+            if sent_bytes == len(data):
+                return
+            data = data[sent_bytes:]
+            self._tcp.registerProducer(self, streaming=False)
+        self._backlog_bytes += len(data)
+        self._tcp.write(data)
+        if self._producer is not None and self._backlog_bytes > self._tcp.bufferSize:
+            self._is_producer_paused = True
+            self._producer.pauseProducing()
+
+    def registerProducer(self, producer: IPushProducer, streaming: bool) -> None:
+        """Pause ``producer`` while the backlog is large, as the transport would."""
+        self._producer = producer
+
+    def unregisterProducer(self) -> None:
+        """Undo ``registerProducer``."""
+        self._producer = None
+        self._is_producer_paused = False
+
+    def resumeProducing(self) -> None:
+        """Write directly again: the transport has sent the backlog."""
+        if not self._backlog_bytes:
+            return  # The transport also calls a pull producer when it is registered.
+        self._backlog_bytes = 0
+        self._tcp.unregisterProducer()
+        if self._producer is not None and self._is_producer_paused:
+            self._is_producer_paused = False
+            self._producer.resumeProducing()
+
+    def stopProducing(self) -> None:
+        """Tell the producer that the connection is gone."""
+        producer = self._producer
+        self.unregisterProducer()
+        if producer is not None:
+            producer.stopProducing()

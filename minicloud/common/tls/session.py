@@ -1,0 +1,125 @@
+"""Encrypts and decrypts the bytes of one connection. It does no I/O."""
+
+from __future__ import annotations
+
+import ssl
+import sys
+from contextlib import suppress
+from typing import Any
+
+from minicloud.common.addresses import ip_version
+from minicloud.common.tls.errors import HOST_MISMATCH, UntrustedCertificate
+
+RECORD_BYTES = 16 * 1024
+"""The most that a record holds (RFC 8446, section 5.1), so a read of this size takes all of one."""
+
+
+class Session:
+    """One side of TLS. After each call, ``take_output`` has what must go to the other side.
+
+    ``host``: the name or address that the other side's certificate must have.
+    """
+
+    def __init__(self, context: ssl.SSLContext, host: str | None = None) -> None:
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        is_server = context.protocol == ssl.PROTOCOL_TLS_SERVER
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, is_server, host)
+        self._records: list[bytes] = []
+        """Output that comes before that in ``_outgoing``."""
+        self.is_established = False
+        """Whether the first handshake has succeeded."""
+        self.has_close_notify = False
+        """Whether the other side has said that it has sent everything."""
+        self.error: ssl.SSLError | None = None
+        """What has ended the session. Nothing is encrypted or decrypted after it."""
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Go on with the handshake, and return the content of all records that are complete."""
+        if self.error is not None or self.has_close_notify:
+            return b""
+        self._incoming.write(data)
+        pieces = []
+        try:
+            if not self.is_established:
+                self._shake_hands()
+            # OpenSSL does not read ahead. So this test saves an exception for each request.
+            while self._incoming.pending and not self.has_close_notify:
+                piece = self._tls.read(RECORD_BYTES)
+                pieces.append(piece)
+                self.has_close_notify = not piece
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLZeroReturnError:  # instead of an empty piece, if we have closed first
+            self.has_close_notify = True
+        except ssl.SSLError as error:
+            self._fail(error)
+        return b"".join(pieces)
+
+    def encrypt(self, data: bytes) -> bytes:
+        """Encrypt data, and return the part that must wait for the end of a handshake."""
+        if self.error is not None:
+            return b""
+        if not self.is_established:
+            return data
+        done = 0
+        try:
+            # One record at a time, because a MemoryBIO never shrinks.
+            # OpenSSL takes less if the other side has asked for short records.
+            while done < len(data):
+                done += self._tls.write(data[done : done + RECORD_BYTES])
+                self._records.append(self._outgoing.read())
+        except ssl.SSLWantReadError:  # A server with TLS 1.2 renegotiates.
+            return data[done:]
+        except ssl.SSLError as error:
+            self._fail(error)
+        return b""
+
+    def close(self) -> None:
+        """Tell the other side that it has got everything (close_notify). It may still send."""
+        if self.is_established and self.error is None:
+            with suppress(ssl.SSLError):  # usually, it wants to read the other side's close_notify
+                self._tls.unwrap()
+
+    def take_output(self) -> bytes:
+        """Return the bytes for the other side."""
+        if self._outgoing.pending:
+            self._records.append(self._outgoing.read())
+        output = b"".join(self._records)
+        self._records.clear()
+        return output
+
+    def peer_certificate(self) -> bytes | None:
+        """Return the other side's certificate in DER, if it has shown one that is trusted."""
+        return self._tls.getpeercert(binary_form=True) if self.is_established else None
+
+    def _shake_hands(self) -> None:
+        self._tls.do_handshake()
+        if self._has_misplaced_name():
+            raise UntrustedCertificate(HOST_MISMATCH)
+        self.is_established = True
+
+    def _has_misplaced_name(self) -> bool:
+        """Return whether OpenSSL has matched the common name in spite of alternative names.
+
+        It does so if none of those is a DNS name, as in a certificate for an IP address.
+        """
+        host = self._tls.server_hostname
+        if host is None or ip_version(host) is not None:
+            return False
+        certificate: Any = self._tls.getpeercert()
+        kinds = {kind for kind, _ in certificate.get("subjectAltName", ())}
+        return "DNS" not in kinds and bool(kinds & {"IP Address", "URI"})
+
+    def _fail(self, error: ssl.SSLError) -> None:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            error = UntrustedCertificate(error.verify_code, self._examined_chain())
+        self.error = error.with_traceback(None)  # A reference cycle would keep OpenSSL's buffers.
+
+    def _examined_chain(self) -> list[bytes]:
+        """Return the refused certificate and its signers in DER, to name a date in a message."""
+        if sys.version_info >= (3, 13):  # pragma: no cover (depends on the version of Python)
+            return self._tls.get_verified_chain()
+        # Python 3.11 and 3.12 have the same method, but only on an inner object.
+        chain = self._tls._sslobj.get_verified_chain() or ()  # type: ignore[attr-defined]
+        return [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain]
