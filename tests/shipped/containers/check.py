@@ -40,7 +40,14 @@ from tests.shipped.containers.lifecycle import (
 from tests.shipped.containers.monitoring import check_files, check_profile
 from tests.shipped.containers.nodes import PORTS, are_free, member
 from tests.shipped.containers.report import CheckFailed, check, say, skip, summary, wait_for
-from tests.shipped.containers.walkthrough import check_cloudctl, check_guide, check_keys, check_membership, check_status
+from tests.shipped.containers.walkthrough import (
+    check_cloudctl,
+    check_guide,
+    check_keys,
+    check_membership,
+    check_readme,
+    check_status,
+)
 
 
 def run_checks(engine: Engine) -> None:
@@ -71,6 +78,7 @@ def run_checks(engine: Engine) -> None:
     check_restart_policy(engine)
     check_down_deletes(engine)
     check_application(engine)
+    check_readme(engine)
     check_auth_reads(engine)
     check_guide(engine)
     check_profile(engine)

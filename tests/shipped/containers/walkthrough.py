@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from tests.shipped.containers.engine import HEALTH, TOP, Engine
+from tests.shipped.containers.lifecycle import wait_healthy
 from tests.shipped.containers.nodes import PORTS, admin, ask, get, leader, member, put
 from tests.shipped.containers.report import check, say, wait_for
 
@@ -111,8 +112,19 @@ def check_guide(engine: Engine, mark: str = "docker") -> None:
         run_commands(engine, commands)
 
 
+def check_readme(engine: Engine) -> None:
+    say("the README: fail-over")
+    engine.set(AUTH_TOKEN="")
+    (commands,) = guide_blocks("sh", "docker-failover")
+    run_commands(engine, commands)
+    wait_healthy(engine, engine.containers())
+    check("node1 has the write that it missed", (response := get("node1", "color")).body == b"green", response)
+    engine.compose("down", "-v")
+
+
 def guide_blocks(language: str, mark: str) -> list[str]:
-    guides = "".join(path.read_text(encoding="utf-8") for path in sorted((TOP / "docs").glob("*.md")))
+    paths = [TOP / "README.md", *sorted((TOP / "docs").glob("*.md"))]
+    guides = "".join(path.read_text(encoding="utf-8") for path in paths)
     return re.findall(rf"^```{language} {mark}\n(.*?)^```$", guides, re.MULTILINE | re.DOTALL)
 
 
@@ -121,5 +133,9 @@ def run_commands(engine: Engine, commands: str, folder: Path = TOP) -> None:
     engine.set(COMPOSE_PROJECT_NAME=engine.project)
     docker = "" if engine.name == "docker" else 'docker() { shift; podman-compose "$@"; }; '
     for command in commands.splitlines():
+        if engine.name == "podman" and "--wait" in command:  # without systemd, it runs no health checks by itself
+            run_commands(engine, command.replace("--wait", "-d"), folder)
+            wait_healthy(engine, engine.containers())
+            continue
         done = engine.attempt("bash", "-c", docker + command, timeout_s=300, folder=folder)
         check(command, done.returncode == 0, done)

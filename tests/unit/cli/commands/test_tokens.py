@@ -44,6 +44,15 @@ def test_the_output_of_create_is_a_token_file(cluster: StandInCluster, cloudctl:
     assert "was revoked" in cloudctl("get", "b/1", *own).err
 
 
+def test_the_try_of_an_open_read_does_not_use_the_token_file(
+    cluster: StandInCluster, cloudctl: Cloudctl, tmp_path
+) -> None:
+    (tmp_path / "token").write_text(ADMIN)
+    created = cloudctl("token", "create", "shop", "--prefix", "a/", "--token-file", str(tmp_path / "token"))
+    assert created.status == 0
+    assert "auth_reads" not in created.err
+
+
 def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
     cloudctl("token", "create", "shop", "--prefix", "a/", "--prefix", "b/", "--ttl", "1h")
     created = json.loads(cloudctl("token", "create", "audit", "--read-only", "-o", "json").out)
