@@ -46,7 +46,7 @@ def permanent_values_of(state: State, prefix: str) -> dict[str, bytes]:
 
 
 class Log:
-    """See the module."""
+    """The states and writes of the model, with which programs compare their results."""
 
     def __init__(self, world: World) -> None:
         self.model = world.invariants.expected_store.model
