@@ -10,11 +10,13 @@ import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
 import { startRights } from "./rights.js";
 import { startToken } from "./token.js";
+import { startMasks } from "./values/masks.js";
 
 const VIEWS = ["cluster", "keys", "recent", "locks"];
 
 startToken({ mayLeave: mayLeaveEditor });
 startRights();
+startMasks();
 const keys = startKeys();
 startViews();
 startRecent();

@@ -46,6 +46,11 @@ export function tokenName() {
   return { admin: "(admin)", application: current.name }[current.role] ?? null;
 }
 
+/** Only a cluster without tokens takes a request without one for the administrator's. */
+export function clusterHasTokens() {
+  return current.role !== "admin" || token.get() !== "";
+}
+
 function isLimited() {
   return current.role === "application";
 }

@@ -1,9 +1,9 @@
-// The banner that shows the cluster's health, and the note that appears when the page is stale.
+// The cluster's verdict in the banner and in the header, and the note that appears when the page is stale.
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, element, setText } from "../dom.js";
 import { isUp, reachability } from "./health.js";
-import { count, shortSize } from "../text.js";
+import { count, serial, shortSize } from "../text.js";
 
 /** The page may stay open while its node goes back to a version without verdicts. */
 const OLD_NODE = { level: "unknown", title: "State unknown", text: "The node runs an older version now. Reload the page." };
@@ -13,6 +13,7 @@ export function showBanner(cluster, leaderlessSince, isStale) {
   const { status } = cluster;
   const verdict = isStale ? staleVerdict(status) : cluster.verdict ?? OLD_NODE;
   const since = !isStale && !status.leader_id && leaderlessSince !== "" ? ` Without a leader since ${leaderlessSince}.` : "";
+  showInHeader(verdict);
   $("banner").dataset.level = verdict.level;
   setText("banner-title", titleOf(verdict));
   setText("banner-text", verdict.text + since);
@@ -25,11 +26,17 @@ export function showBanner(cluster, leaderlessSince, isStale) {
   showMissing(missing);
   showVoters(cluster, down, isStale);
   setText("fact-leader", isStale ? "unknown" : status.leader_id || "none");
-  setText("fact-term", count(status.term));
-  setText("fact-commit", count(status.commit_index));
+  setText("fact-term", serial(status.term));
+  setText("fact-commit", serial(status.commit_index));
   setText("fact-keys", count(cluster.keys));
   setText("fact-bytes", shortSize(cluster.key_bytes));
   setText("fact-pending", count(cluster.pending_proposals));
+}
+
+function showInHeader(verdict) {
+  $("verdict").dataset.level = verdict.level;
+  $("verdict").title = `${titleOf(verdict)}. ${verdict.text}`;
+  setText("verdict-title", verdict.title);
 }
 
 /** The verdict while the serving node does not respond. The cluster may be fine, or gone. */

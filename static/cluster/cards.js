@@ -4,7 +4,7 @@ import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, addPair, element, setText } from "../dom.js";
 import { setHidden } from "./focus.js";
 import { isUp, reachability, role } from "./health.js";
-import { age, count, DASH, shortSize, shortTime } from "../text.js";
+import { age, count, DASH, serial, shortSize, shortTime } from "../text.js";
 
 /** Maps node ids to cards. Cards are reused, to keep the focus and the text selection. */
 const cards = new Map();
@@ -125,10 +125,10 @@ function textsOf(member, { status, members }) {
   const isSelf = member.node_id === status.node_id;
   const own = ownStatus(member, status);
   return {
-    term: count(own?.term),
-    commit: count(own?.commit_index),
-    applied: count(own?.applied_index),
-    match: count(own?.last_log_index ?? member.match_index),
+    term: serial(own?.term),
+    commit: serial(own?.commit_index),
+    applied: serial(own?.applied_index),
+    match: serial(own?.last_log_index ?? member.match_index),
     lag: lag(member, own, status, members),
     contact: contact(member, status, isSelf),
     memory: shortSize(own?.memory_bytes),

@@ -6,7 +6,6 @@ import { startChanges } from "./changes.js";
 import { setText } from "../dom.js";
 import { startMembers } from "./members.js";
 import { startPlots } from "./plots.js";
-import { age } from "../text.js";
 
 /** Returns the callbacks for `startFeed`, plus `onStale(since)`. See `showStaleNote` for `since`. */
 export function startCluster() {
@@ -50,11 +49,7 @@ export function startCluster() {
   };
 }
 
-function showServingNode({ status, members }) {
-  const self = members.find((member) => member.node_id === status.node_id);
-  const address = self?.http_addr && self.http_addr !== location.host ? [self.http_addr] : [];
-  const details = [...address, `version ${status.version}`, `up ${age(status.uptime_seconds)}`];
+function showServingNode({ status }) {
   setText("served-node", status.node_id);
-  setText("served-detail", ` · ${details.join(" · ")}`);
   document.title = `${status.node_id} · minicloud`;
 }

@@ -1,12 +1,13 @@
 // Shows a conflict: the stored value beside the user's own, line by line.
 
 import { $, onClick, setText } from "../dom.js";
-import { rowsOf, showRows, summary } from "./diff-table.js";
+import { showTexts } from "./diff-table.js";
 import { formatsOf } from "./formats.js";
-import { showKey, showText } from "./names.js";
+import { showKey } from "./names.js";
 import { focusInPanel, showPart } from "./panel.js";
-import { warningFor } from "./ties.js";
-import { count, size } from "../text.js";
+import { showWarning } from "./ties.js";
+import { size } from "../text.js";
+import { followSwitch } from "../values/masks.js";
 
 export function startConflict({ onOverwrite, onUseTheirs, onKeepEditing }) {
   onClick("overwrite", onOverwrite);
@@ -20,13 +21,13 @@ export function startConflict({ onOverwrite, onUseTheirs, onKeepEditing }) {
  */
 export function showConflict(theirs, mine, mayBeOwn) {
   showKey($("conflict-key"), mine.key);
-  const base = mine.base === null ? "as a new key" : `from revision ${count(mine.base.revision)}`;
+  const base = mine.base === null ? "as a new key" : `from revision ${mine.base.revision}`;
   setText("mine-head", `Mine, ${base}`);
-  setText("theirs-head", theirs === null ? "Theirs: deleted" : `Theirs, revision ${count(theirs.revision)}`);
+  setText("theirs-head", theirs === null ? "Theirs: deleted" : `Theirs, revision ${theirs.revision}`);
   setText("conflict-title", titleOf(theirs, mine, mayBeOwn));
   setText("overwrite", theirs === null ? "Create it again" : "Overwrite theirs");
   setText("use-theirs", theirs === null ? "Discard mine" : "Use theirs");
-  showText($("conflict-warning"), theirs === null ? "" : warningFor(theirs, false));
+  showWarning($("conflict-warning"), theirs);
   showDiff(theirs, mine);
   showPart("conflict");
   focusInPanel($("keep-editing"));
@@ -42,10 +43,9 @@ function showDiff(theirs, mine) {
   const text = theirs === null ? "" : formatsOf(theirs.bytes).text?.replaceAll("\r\n", "\n");
   if (text === undefined) {
     setText("conflict-hint", `Their value is not text (${size(theirs.bytes.length)}), so it cannot be compared.`);
-    $("diff").replaceChildren();
+    followSwitch($("diff"), () => $("diff").replaceChildren());
     return;
   }
-  const rows = rowsOf(theirs === null ? null : text, mine.text);
-  setText("conflict-hint", summary(rows) || "Only white space or the expiry differs.");
-  showRows($("diff"), rows);
+  const difference = showTexts($("diff"), mine.key, [theirs === null ? null : text, mine.text]);
+  setText("conflict-hint", difference || "Only white space or the expiry differs.");
 }

@@ -9,8 +9,8 @@ const MAX_LINES = 5000;
 const MAX_COMPARED = 5_000_000;
 /** The same limit for the words of two lines. It is lower, because a diff can have a thousand such pairs. */
 const MAX_COMPARED_WORDS = 20_000;
-/** A word, a run of white space, or any other single character. */
-const WORD = /[\p{L}\p{N}\p{M}_]+|\s+|[^]/gu;
+/** A word, a run of white space or of stand-ins, or any other single character. */
+const WORD = /[\p{L}\p{N}\p{M}_]+|\s+|\p{Surrogate}+|[^]/gu;
 
 /** Returns rows of {theirs, mine, same}. A missing line is null. A row {cut: n} stands for n rows that were not compared. */
 export function sideBySide(theirs, mine) {

@@ -7,16 +7,22 @@ import { isJson } from "./json.js";
 import { showKey, showText } from "./names.js";
 import { showAtValue } from "./messages.js";
 import { showPart } from "./panel.js";
-import { warningFor } from "./ties.js";
+import { showWarning } from "./ties.js";
 import { keyPath } from "../text.js";
+import { isMasked, onSwitch } from "../values/masks.js";
+import { edgesOf, markEdges, MASK } from "../values/stand-ins.js";
 
-const FIELDS = ["key", "value", "expiry", "ttl", "note"];
+const OTHER_FIELDS = ["key", "expiry", "ttl", "note"];
+
+const PLACEHOLDER = "Text, stored as UTF-8";
+const WITHHELD = "The value is hidden, and is kept unless you type a whole new one. To edit it, tick “Show secrets”.";
 
 const NOT_EDITABLE = { ...AS_TYPED, note: "The stored value is kept unless you enter another one." };
 
 /**
  * The editor's state, or null if it is closed. `base` is the key as it was read, or null for a new key.
- * `text` is the initial text of the value field. `start` is the initial `content()`.
+ * `text` is the stored value as text. `start` is the initial `content()`.
+ * `isWithheld`: that text has a secret, so a blank field stands for it. The field never gets a mask.
  */
 let open = null;
 
@@ -24,7 +30,14 @@ export function startEditor({ onSave, onCancel }) {
   startExpiry();
   onClick("save", onSave);
   onClick("cancel", onCancel);
-  $("value").addEventListener("input", showHint);
+  $("value").addEventListener("input", showDraft);
+  $("key").addEventListener("input", showDraft);
+  onSwitch(() => {
+    if (open === null) return;
+    if (draft() === open.text) fillValue();
+    else open.isWithheld = false;
+    showDraft();
+  });
   $("editor").addEventListener("keydown", (event) => {
     const isCommand = event.ctrlKey || event.metaKey;
     if (isCommand && (event.key === "Enter" || event.key === "s")) onSave();
@@ -58,20 +71,35 @@ export function editValue(found) {
 function openWith(state, key, text) {
   open = { ...state, text };
   $("key").value = key;
-  $("value").value = text;
+  fillValue();
   $("note").value = "";
-  showText($("editor-warning"), state.base === null ? "" : warningFor(state.base, false));
+  showWarning($("editor-warning"), state.base);
   offerExpiry(state.base);
   open.start = content();
   $("editor-key").hidden = state.base !== null;
   $("editor-title").classList.toggle("named", state.base !== null);
   $("compare").hidden = true;
-  showHint();
+  showDraft();
   showPart("editor");
 }
 
+function fillValue() {
+  open.isWithheld = open.text !== "" && isMasked(editedKey(), open.text);
+  $("value").value = open.isWithheld ? "" : open.text;
+}
+
+/** Returns the text that a save would store. A stray Enter does not replace a hidden value. */
+function draft() {
+  return open.isWithheld && $("value").value.trim() === "" ? open.text : $("value").value;
+}
+
+/** What replaces a secret is hidden from its first character, before it looks like one. */
+export function isDraftMasked() {
+  return isMasked(editedKey(), open.text) || isMasked(editedKey(), draft());
+}
+
 function content() {
-  return FIELDS.map((id) => $(id).value).join("\0");
+  return [draft(), ...OTHER_FIELDS.map((id) => $(id).value)].join("\0");
 }
 
 /** Warns that the edited key has changed on the node, and offers to show the difference. */
@@ -104,7 +132,11 @@ export function editedItem() {
     $("key").focus();
     throw error;
   }
-  const text = $("value").value;
+  const text = draft();
+  if (text.includes(MASK) && !open.text.includes(MASK)) {
+    $("value").focus();
+    throw new Error(`Not saved: ${MASK} is a mask, not the secret behind it. “Copy value” copies the real one.`);
+  }
   const isKept = open.base !== null && text === open.text;
   const bytes = isKept ? open.base.bytes : new TextEncoder().encode(open.form.restore(text));
   return { key, text, bytes, note: $("note").value.trim(), base: open.base, content: content(), ...chosenExpiry() };
@@ -118,11 +150,30 @@ export function editedKey() {
   return open.base?.key ?? $("key").value;
 }
 
+function showDraft() {
+  if (open === null) return;
+  $("value").placeholder = open.isWithheld ? WITHHELD : PLACEHOLDER;
+  $("value").classList.toggle("masked", isDraftMasked());
+  showEdges();
+  showHint();
+}
+
+/** Points out white space around a one-line value, which a text field does not show. */
+function showEdges() {
+  const { start, end } = edgesOf(draft());
+  const kindOf = (space) => (space.includes("\n") ? "a line break" : "white space");
+  const found = [];
+  if (start) found.push(`begins with ${kindOf(start)} ${markEdges(start)}`);
+  if (end) found.push(`ends with ${kindOf(end)} ${markEdges(end)}`);
+  showText($("editor-edges"), found.length > 0 ? `The value ${found.join(" and ")}. That is saved, too.` : "");
+}
+
 function showHint() {
   const hints = [];
   if (open.base !== null) hints.push(`Saved only if the key is still at revision ${open.base.revision}.`);
   else hints.push("Created only if the key does not exist yet.");
-  if (open.wasJson && !isJson($("value").value)) hints.push("This is not valid JSON any more.");
+  if (open.wasJson && !isJson(draft())) hints.push("This is not valid JSON any more.");
   else if (open.form.note) hints.push(open.form.note);
+  if ($("value").matches(".masked:not(:placeholder-shown)")) hints.push("To see what you type, tick “Show secrets”.");
   setText("editor-hint", hints.join(" "));
 }

@@ -2,6 +2,8 @@
 
 import { isJson, layOut, onOneLine } from "./json.js";
 import { count, hexDump, size } from "../text.js";
+import { isMasked, masked } from "../values/masks.js";
+import { markEdges, MASK } from "../values/stand-ins.js";
 
 /** Longest value that can be edited as text. Longer values make typing slow. */
 const EDITABLE_BYTES = 256 * 1024;
@@ -25,11 +27,22 @@ export function formatsOf(bytes) {
 }
 
 /** Returns {shown, note}. The note says how the shown text differs from the value. */
-export function present(formats, format) {
+export function present(key, formats, format) {
+  const text = formats.text ?? new TextDecoder().decode(formats.bytes);
+  if (isMasked(key, text)) return presentMasked(masked(key, text), format);
   if (format === "hex") return cutAt(hexDump(formats.bytes.subarray(0, HEX_SHOWN_BYTES)), HEX_SHOWN_BYTES, formats.bytes.length);
   if (format === "json") return presentJson(formats.text);
   const part = new TextDecoder("utf-8", { ignoreBOM: true }).decode(formats.bytes.subarray(0, SHOWN_BYTES), { stream: true });
-  return cutAt(part, SHOWN_BYTES, formats.bytes.length);
+  return cutAt(part === text ? markEdges(text) : part, SHOWN_BYTES, formats.bytes.length);
+}
+
+/** The text is masked before it is cut: half a URL would not be recognised. */
+function presentMasked(text, format) {
+  const note = "Secrets are masked. Copy and Download give the real value.";
+  if (format === "hex") return { shown: MASK, note };
+  const whole = format === "json" ? layOut(text, SHOWN_BYTES + 1).shown : markEdges(text);
+  if (whole.length <= SHOWN_BYTES) return { shown: whole, note };
+  return { shown: whole.slice(0, SHOWN_BYTES), note: `Only the start is shown. ${note}` };
 }
 
 function cutAt(shown, limit, all) {

@@ -9,7 +9,7 @@ import { showKey, showText } from "./names.js";
 import { currentStep, focusInPanel, inThisStep, nextStep, showPart } from "./panel.js";
 import { putBack } from "./undo.js";
 import { mayReadHistoryOf, mayWrite, onRights } from "../rights.js";
-import { count, shortSize, timeOf } from "../text.js";
+import { serial, shortSize, timeOf } from "../text.js";
 
 /** The key in the value view. */
 let described = null;
@@ -112,7 +112,7 @@ function showFailure(error) {
 
 function hintFor(page) {
   const [last] = page.forgotten;
-  if (last) return `Earlier values were forgotten at revision ${count(last.revision)}${last.by ? ` by ${last.by}` : ""}.`;
+  if (last) return `Earlier values were forgotten at revision ${last.revision}${last.by ? ` by ${last.by}` : ""}.`;
   if (versions.length <= 1) return notKeptHint(page) || "No earlier version is kept. Values with a TTL or a lease never are.";
   if (page.gaps?.some(({ kind }) => kind === "older")) return "Older versions are no longer kept.";
   return page.gaps?.length > 0 ? "Some writes that repeated a value are no longer kept." : "";
@@ -128,7 +128,7 @@ function versionRow(version, index) {
   const note = element("bdi", "version-note");
   showText(note, version.note ?? "");
   const what = { put: shortSize(version.size_bytes), delete: "deleted", expiring: "expiring" }[version.kind];
-  const cells = [count(version.revision), timeOf(version), version.by ?? "unknown"].map((text) => element("span", "", text));
+  const cells = [serial(version.revision), timeOf(version), version.by ?? "unknown"].map((text) => element("span", "", text));
   return element("label", "version", input, ...cells, note, element("span", `version-${version.kind}`, what));
 }
 
@@ -147,9 +147,9 @@ async function choose(index) {
   }
   if (!isCurrent()) return;
   if (after === undefined) return showAtValue("warn", "This version is not kept any more.");
-  const head = (one) => `Revision ${count(one.revision)}${{ put: "", delete: ": deleted", expiring: ": not kept" }[one.kind]}`;
+  const head = (one) => `Revision ${one.revision}${{ put: "", delete: ": deleted", expiring: ": not kept" }[one.kind]}`;
   const sides = [before, after].map((one) => ({ head: one ? head(one) : "No earlier version", bytes: one?.bytes ?? null }));
-  setText("version-hint", compareValues($("version-diff"), ...sides));
+  setText("version-hint", compareValues($("version-diff"), key, ...sides));
   showChosen(after);
 }
 

@@ -33,7 +33,7 @@ export function layOut(text, maxLength) {
   const parts = [];
   let [length, level, before] = [0, 0, ""];
   for (const [token] of text.matchAll(TOKEN)) {
-    if (token === "}" || token === "]") level -= 1;
+    if (token === "}" || token === "]") level = Math.max(0, level - 1); // A mask may have covered the opening one.
     const gap = gapBetween(before, token, level);
     parts.push(gap, token);
     length += gap.length + token.length;

@@ -1,10 +1,11 @@
 // Orders keys, labels them, and makes invisible characters visible.
 
 import { element } from "../dom.js";
+import { WHITE_SPACE, withMasks } from "../values/stand-ins.js";
 
-/** Characters that are invisible, look like a blank, or change the direction of the text around them. */
+/** Characters that are invisible, look like a blank, or change the direction of the text around them; and stand-ins. */
 const INVISIBLE =
-  /[\0-\x08\x0b-\x1f\x7f-\xa0\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\u3164\ufeff\uffa0\ufff9-\ufffb\u{e0000}-\u{e0fff}]/gu;
+  /[\0-\x08\x0b-\x1f\x7f-\xa0\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\u3164\p{Surrogate}\ufeff\uffa0\ufff9-\ufffb\u{e0000}-\u{e0fff}]/gu;
 /** INVISIBLE, plus a space at either end of a key. */
 const INVISIBLE_IN_KEYS = new RegExp(`${INVISIBLE.source}|^ | $`, "gu");
 /** How many invisible characters per text are shown as code points. The rest are shown as U+FFFD. */
@@ -30,13 +31,24 @@ function codeOf(character) {
   return `U+${character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`;
 }
 
-/** Replaces invisible characters with code points ("U+202E"), for use in attributes. */
-export function spelledOut(text) {
-  return text.replace(INVISIBLE, (character) => ` ${codeOf(character)} `);
+function whiteSpaceFor(character) {
+  return WHITE_SPACE.find(({ standIn }) => standIn === character);
 }
 
-/** Shows `text` in an element, with invisible characters as highlighted code points. */
-export function showText(node, text, invisible = INVISIBLE) {
+function markOf(character) {
+  const space = whiteSpaceFor(character);
+  if (space === undefined) return element("span", "code-point", codeOf(character));
+  return Object.assign(element("span", "code-point white-space", space.symbol), { title: space.name });
+}
+
+/** Replaces invisible characters with code points ("U+202E"), for use in attributes. */
+export function spelledOut(text) {
+  return withMasks(text).replace(INVISIBLE, (character) => whiteSpaceFor(character)?.symbol ?? ` ${codeOf(character)} `);
+}
+
+/** Shows a text in an element: invisible characters as highlighted code points, stand-ins as masks and symbols. */
+export function showText(node, withStandIns, invisible = INVISIBLE) {
+  const text = withMasks(withStandIns);
   if (text.search(invisible) < 0) {
     if (node.childElementCount || node.textContent !== text) node.textContent = text;
     return;
@@ -45,7 +57,7 @@ export function showText(node, text, invisible = INVISIBLE) {
   let shownUpTo = 0;
   for (const match of text.matchAll(invisible)) {
     if (parts.length >= 2 * MAX_MARKS) break;
-    parts.push(text.slice(shownUpTo, match.index), element("span", "code-point", codeOf(match[0])));
+    parts.push(text.slice(shownUpTo, match.index), markOf(match[0]));
     shownUpTo = match.index + match[0].length;
   }
   parts.push(text.slice(shownUpTo).replace(invisible, "\ufffd"));

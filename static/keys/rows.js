@@ -1,11 +1,16 @@
 // The elements of the tree's rows.
 
 import { element, setText } from "../dom.js";
-import { rowLabel, showKey, showText, spelledOut } from "./names.js";
+import { rowLabel, showKey, spelledOut, textIn } from "./names.js";
 import { count, keyCount, shortSize } from "../text.js";
+import { followSwitch, masked } from "../values/masks.js";
+import { markEdges } from "../values/stand-ins.js";
 
 /** Indentation stops growing at this depth. */
 const MAX_INDENT_LEVELS = 14;
+
+/** The text that each element for a value shows. */
+const shownValues = new WeakMap();
 
 /** The id includes the type, because a folder and a key may have the same name. */
 export function rowId(entry) {
@@ -36,12 +41,15 @@ export function showRow(row, { page, entry, position }, state) {
   indent(row, folder.depth);
   const [, name, value, note] = row.children;
   showName(name, entry, folder);
-  showText(value, shortValue(entry));
+  followSwitch(row, () => {
+    const text = shortValue(entry);
+    showValue(value, text);
+    row.setAttribute("aria-label", description(entry, folder, text));
+  });
   setText(note, entry.isFolder ? count(entry.count) : keyNote(entry));
   row.setAttribute("aria-level", folder.depth + 1);
   row.setAttribute("aria-posinset", position);
   row.setAttribute("aria-setsize", folder.complete ? folder.size : -1);
-  row.setAttribute("aria-label", description(entry, folder));
   row.setAttribute("aria-selected", String(state.selected));
   if (entry.isFolder) row.setAttribute("aria-expanded", String(state.open));
   row.tabIndex = state.active ? 0 : -1;
@@ -59,8 +67,19 @@ function showName(node, entry, folder) {
 }
 
 /** Returns a key's value on one line. Empty if the listing has no value, because it is long or is not text. */
-function shortValue({ value = "" }) {
-  return value.replace(/\s*[\n\t]\s*/g, " ");
+function shortValue({ name, value = "" }) {
+  return markEdges(masked(name, value)).replace(/\s*[\n\t]\s*/g, " ");
+}
+
+/** Keeps the marks at the end of a value in sight, even if the row has no room for all of its text. */
+function showValue(node, text) {
+  if (shownValues.get(node) === text) return; // Replacing what is under the mouse would lose a click.
+  shownValues.set(node, text);
+  const start = textIn("span", text, "tree-text");
+  start.normalize();
+  const marks = [];
+  while (start.lastChild instanceof Element) marks.unshift(start.removeChild(start.lastChild));
+  node.replaceChildren(...(text === "" ? [] : [start, ...marks]));
 }
 
 function keyNote({ tie, size }) {
@@ -68,7 +87,7 @@ function keyNote({ tie, size }) {
 }
 
 /** Has all visible text of the row, in its order, so that voice control finds the row by it. */
-function description(entry, folder) {
+function description(entry, folder, value) {
   const note = entry.isFolder ? `${keyCount(entry.count)}, folder` : keyNote(entry);
-  return spelledOut([rowLabel(entry, folder).text, shortValue(entry), note].filter(Boolean).join(", "));
+  return spelledOut([rowLabel(entry, folder).text, value, note].filter(Boolean).join(", "));
 }

@@ -147,7 +147,7 @@ export function showAge() {
   const { oldest } = treeState();
   if (oldest === null) return;
   const seconds = (performance.now() - oldest.readAt) / 1000;
-  setText("tree-age", `Revision ${count(oldest.revision)}, read ${seconds < 2 ? "just now" : `${age(seconds)} ago`}`);
+  setText("tree-age", `Revision ${oldest.revision}, read ${seconds < 2 ? "just now" : `${age(seconds)} ago`}`);
 }
 
 /** Shows the number of matches, and a message if the tree is empty. */
@@ -158,6 +158,7 @@ export function showResult() {
   $("no-keys").hidden = !isEmpty || !isAll;
   $("no-match").hidden = !isEmpty || isAll;
   setText("no-match-title", contains ? "No key contains this text" : "No key begins with this text");
+  $("no-match-hint").hidden = contains !== "";
   setText("create-command", createCommand());
 }
 

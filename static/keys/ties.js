@@ -4,6 +4,7 @@ import { isRequestError, listLocks } from "../api.js";
 import { $ } from "../dom.js";
 import { showText } from "./names.js";
 import { count } from "../text.js";
+import { followSwitch, masked } from "../values/masks.js";
 
 /** A watch does not report waiters, so they are read again at this interval. */
 const WAITERS_MS = 3000;
@@ -17,7 +18,7 @@ export function startTies() {
 
 export function showTies(item) {
   shown = item;
-  showText($("ties"), tiesOf(item));
+  followSwitch($("ties"), () => showText($("ties"), tiesOf(item)));
   if (item.lease || item.expiresAt) readQueue(item);
 }
 
@@ -50,11 +51,16 @@ export function warningFor(item, isDelete) {
   return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";
 }
 
-/** `lock` is an item of /locks. */
-export function holderOf({ holder, lease, owner }) {
+/** Shows the warning before a save. `item` is null if the key does not exist. */
+export function showWarning(node, item) {
+  followSwitch(node, () => showText(node, item === null ? "" : warningFor(item, false)));
+}
+
+/** `lock` is an item of /locks. Its `holder` is the key's value. */
+export function holderOf({ key, holder, lease, owner }) {
   if (holder === null) return "nobody";
   const session = lease === null ? [] : [`session ${lease}${owner === null ? "" : ` of ${owner}`}`];
-  return [...(holder === "" ? [] : [`“${holder}”`]), ...session].join(", ") || "a client";
+  return [...(holder === "" ? [] : [`“${masked(key, holder)}”`]), ...session].join(", ") || "a client";
 }
 
 /** "3 (shop, billing)". The names are those of tokens. */

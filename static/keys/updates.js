@@ -23,9 +23,14 @@ export function refreshFor(key) {
   refreshAfter([{ key, revision: Infinity }]);
 }
 
+/** Like the node's search, this makes "ß" equal to "ss", and "ς" to "σ". */
+function foldCase(text) {
+  return text.toLowerCase().toUpperCase();
+}
+
 /** Yields the pages on the path to `key`. For "a/b", these are the page that lists "a/" and, if "a/" is open, the one that lists "a/b". */
 function* pagesWith(key, root) {
-  let folder = key.startsWith(root.prefix) && key.includes(root.contains) ? root : undefined;
+  let folder = key.startsWith(root.prefix) && foldCase(key).includes(foldCase(root.contains)) ? root : undefined;
   while (folder !== undefined) {
     const { prefix, delimiter, pages } = folder;
     const end = delimiter ? key.indexOf(delimiter, prefix.length) : -1;

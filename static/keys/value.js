@@ -9,7 +9,8 @@ import { showKey, showText } from "./names.js";
 import { showPart } from "./panel.js";
 import { showTies } from "./ties.js";
 import { mayWrite, onRights, reaches } from "../rights.js";
-import { count, size } from "../text.js";
+import { serial, size } from "../text.js";
+import { followSwitch } from "../values/masks.js";
 
 const FORMATS = ["text", "json", "hex"];
 
@@ -59,9 +60,9 @@ export function showValue(found) {
   current = found;
   formats = formatsOf(found.bytes);
   showKey($("value-title"), found.key);
-  setText("meta-revision", count(found.revision));
-  setText("meta-created", count(found.created));
-  setText("meta-version", count(found.version));
+  setText("meta-revision", serial(found.revision));
+  setText("meta-created", serial(found.created));
+  setText("meta-version", serial(found.version));
   setText("meta-size", size(found.bytes.length));
   setText("meta-flags", found.flags ?? "");
   $("meta-flags").parentNode.hidden = !found.flags;
@@ -83,12 +84,15 @@ export function showValue(found) {
 }
 
 function showAs(format) {
-  const { shown, note } = present(formats, format);
+  const { key } = current;
   const isEmpty = current.bytes.length === 0;
-  setText("value-hint", isEmpty ? "The value is empty." : note);
   $("value-text").classList.toggle("hex", format === "hex");
   $("value-text").hidden = isEmpty;
-  showText($("value-text"), shown);
+  followSwitch($("value-text"), () => {
+    const { shown, note } = present(key, formats, format);
+    showText($("value-text"), shown);
+    setText("value-hint", isEmpty ? "The value is empty." : note);
+  });
   $("value-text").scrollTop = 0;
 }
 

@@ -1,14 +1,16 @@
 // The Locks view: lists locks and leases while it is visible, and ends them.
 
 import { changeFailure, endLease, isRequestError, listLeases, listLocks, readLease, releaseLock } from "../api.js";
-import { $, onClick, setText, showMessage } from "../dom.js";
+import { $, element, onClick, setText, showMessage } from "../dom.js";
 import { confirmEndLease, confirmRelease } from "../keys/dialogs.js";
 import { readFailure } from "../keys/messages.js";
+import { showText } from "../keys/names.js";
 import { holderOf, waitersOf } from "../keys/ties.js";
 import { keyLink, rowButton, startPrefix, tableRow } from "./parts.js";
 import { poll } from "../poll.js";
-import { mayEndLease, mayWrite } from "../rights.js";
+import { clusterHasTokens, mayEndLease, mayWrite } from "../rights.js";
 import { age, count, DASH } from "../text.js";
+import { followSwitch } from "../values/masks.js";
 
 /** `cursors` leads to the shown page; `next` to the one after it. `rows` has the elements by what they show. */
 const LISTS = [
@@ -94,12 +96,15 @@ function lockCells(lock) {
   // Deleting the key of a session would lose its value, which may outlast the session.
   if (lease !== null && mayEndLease(owner)) action = rowButton("End session", key, () => end(lease));
   if (lease === null && fence !== null && mayWrite(key)) action = rowButton("Release", key, () => release(lock));
-  return [keyLink(key), holderOf(lock), waitersOf(lock), "", action];
+  const holder = element("span");
+  followSwitch(holder, () => showText(holder, holderOf(lock)));
+  return [keyLink(key), holder, waitersOf(lock), "", action];
 }
 
 function leaseCells({ id, name, owner, key_count: keys, ttl }) {
   const action = mayEndLease(owner) ? rowButton("End", `lease ${id}`, () => end(id)) : "";
-  return [String(id), name, owner ?? "(admin)", count(keys), duration(ttl), "", action];
+  const tokenName = owner ?? (clusterHasTokens() ? "(admin)" : DASH);
+  return [String(id), name, tokenName, count(keys), duration(ttl), "", action];
 }
 
 async function release(lock) {

@@ -42,6 +42,7 @@ SHOWN_NAME = "checkout"
 VALUES = {
     "config/checkout/currency": "EUR",
     "config/checkout/max_items": "40",
+    "config/mail_password": "an example",
     "config/search/enabled": "true",
     "feature-flags": '{"dark-mode": true, "new-basket": false, "beta-testers": ["ada", "grace"]}',
     "greeting": "Hello",
@@ -61,7 +62,7 @@ CHANGES = (
 """The versions of SHOWN_KEY, with their notes."""
 
 SHOP = {
-    "db/url": "postgres://db1.internal:5432/shop",
+    "db/url": "postgres://shop:example@db1/shop",
     "banner": "Free shipping from 50 EUR",
     "mail/sender": "shop@example.org",
 }
@@ -71,7 +72,7 @@ APPLIES = (
     (
         "deploy",
         "release 42",
-        {"db/url": "postgres://staging.internal:5432/shop", "banner": "Free shipping from 25 EUR", "pool": "25"},
+        {"db/url": "postgres://shop:example@staging/shop", "banner": "Free shipping from 25 EUR", "pool": "25"},
     ),
 )
 """For the Changes view: the author, the note, and the keys under shop/ afterwards."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from urllib.parse import quote
 
@@ -53,7 +54,7 @@ async def open_log(browser: Browser, node: Node, prefix: str, *revisions: int) -
 
 async def until_revisions(page: Page, *revisions: int) -> None:
     """Wait until the log has exactly these entries."""
-    titles = ";".join(f"Revision {revision:,}" for revision in revisions)
+    titles = ";".join(f"Revision {revision}" for revision in revisions)
     await page.until(f"{ENTRIES}.map((entry) => entry.querySelector('h3').textContent).join(';') === '{titles}'")
 
 
@@ -238,6 +239,7 @@ async def test_forgetting_the_token_clears_the_page_but_asks_before_it_loses_an_
     keys = await open_view(browser, node, "recent")
     page = keys.page
     page.expect_errors(UNAUTHORIZED)
+    await page.click("show-secrets")
     await page.until_text("recent-log", "first-secret")
     await keys.select("password")
     await keys.begin_edit("unsaved")
@@ -253,3 +255,38 @@ async def test_forgetting_the_token_clears_the_page_but_asks_before_it_loses_an_
     assert "first-secret" not in await page.evaluate("document.body.textContent")
     assert await page.evaluate("sessionStorage.length") == 0
     assert not await page.evaluate("document.getElementById('edit').checkVisibility()")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_stray_line_break_is_shown_and_its_undo_keeps_the_focus(browser: Browser, node: Node) -> None:
+    first = apply(node, "stray/", {"host": "db1"})
+    second = apply(node, "stray/", {"host": "db1\n"})
+    page = await open_log(browser, node, "stray/", second, first)
+    await until_diff(page, "recent-log > :first-child", "db1", "db1↵")
+    button = labelled(f"Undo: revision {second}")
+    await page.evaluate(f"{button}.focus()")
+    await page.press("Enter")
+    await page.fill("question-note", "a slip")
+    await page.press("Enter")
+    await page.until(f"{ENTRIES}.length === 3 && document.activeElement === {button}")
+
+
+@pytest.mark.thorough
+@pytest_twisted.ensureDeferred
+async def test_revisions_have_no_separators_so_that_cloudctl_takes_them(browser: Browser, node: Node) -> None:
+    for _ in range(1000):
+        send(node, "PUT", "/kv/filler", b"v")
+    page = await open_log(browser, node, "high/", apply(node, "high/", {"a": "1"}))
+    keys = KeysPage(page)
+    await keys.select("high/a")
+    await keys.edit("2")
+    revision = stored(node, "high/a")["revision"]
+    assert await page.text("value-message") == f"Saved at revision {revision}."
+    await page.click("to-history")
+    await page.until_text("version-diff", f"Revision {revision}")
+    await page.click("to-recent")
+    await page.click_on(labelled(f"Undo: revision {revision}"))
+    await keys.answer("yes")
+    await keys.message("1 key taken back", "recent-message")
+    for part in ("key-panel", "recent", "question"):
+        assert not re.search(r"\d,\d{3}", await page.text(part))

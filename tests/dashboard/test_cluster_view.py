@@ -58,7 +58,7 @@ async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: 
     await page.until("document.querySelectorAll('.node-about')[1].textContent.includes('up ')")
     first, second, third = await cards(page)
     assert (first["node"], first["role"], first["reach"]) == ("node1", "Leader", "Serves this page")
-    assert (first["Term"], first["Committed"], first["Applied"], first["Lag"]) == ("4", "18,432", "18,432", "none")
+    assert (first["Term"], first["Committed"], first["Applied"], first["Lag"]) == ("4", "18432", "18432", "none")
     assert (second["role"], second["reach"], second["Lag"], second["Last contact"]) == (
         "Follower",
         "Reachable",
@@ -68,7 +68,7 @@ async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: 
     assert (third["Lag"], third["Last contact"]) == ("1,200", "1 min 24 s")
     assert (first["link"], second["link"]) == ("", nodes.url("node2"))
     facts = {name: await page.text(f"fact-{name}") for name in ("term", "commit", "keys", "bytes", "pending")}
-    assert facts == {"term": "4", "commit": "18,432", "keys": "2", "bytes": "1.0 KiB", "pending": "5"}
+    assert facts == {"term": "4", "commit": "18432", "keys": "2", "bytes": "1.0 KiB", "pending": "5"}
     assert await page.text("banner-title") == "At risk · Survives no further failure"
     assert "2 of 3 voters are up" in await page.text("banner-text")
     assert "Down: node3" in await page.text("banner-text")
@@ -88,7 +88,7 @@ async def test_a_card_shows_role_health_and_lag_and_the_details_on_demand(browse
     opened = await page.evaluate(f"{card}.innerText")
     assert all(text in opened for text in ("Term", "Applied", nodes.address("node2"), "Make leader…", "Remove…"))
     nodes.cluster.store.applied_index = 18432
-    await page.until(f"{card}.innerText.includes('18,432')")
+    await page.until(f"{card}.innerText.includes('18432')")
     assert await page.evaluate(f"{card}.querySelector('details').open"), (
         "the details stay open while the numbers change"
     )
@@ -112,7 +112,7 @@ async def test_term_and_indexes_come_from_each_node_itself(browser: Browser, nod
         "[...document.querySelectorAll('.node-about')].every((about) => about.textContent.includes('up '))"
     )
     for card in await cards(page):
-        assert (card["Term"], card["Committed"], card["Applied"]) == ("1", "18,432", "18,432")
+        assert (card["Term"], card["Committed"], card["Applied"]) == ("1", "18432", "18432")
 
 
 @pytest_twisted.ensureDeferred
@@ -248,7 +248,7 @@ async def test_changing_numbers_do_not_move_the_layout(browser: Browser, nodes: 
     )
     before = await page.evaluate(places)
     nodes.cluster.store.applied_index = 1_848_484
-    await page.until("document.getElementById('fact-commit').textContent === '1,848,484'")
+    await page.until("document.getElementById('fact-commit').textContent === '1848484'")
     assert await page.evaluate(places) == before
 
 

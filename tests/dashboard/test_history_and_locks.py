@@ -169,7 +169,7 @@ async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: No
     assert "bank/a" not in await page.text("recent-log")
     await page.click("to-locks")
     await page.until(labelled(f"End: lease {own}"))
-    assert str(other) in await page.text("leases-rows")
+    assert f"{other}(admin)" in await page.text("leases-rows")
     assert await page.evaluate("document.querySelectorAll('#leases-rows button').length") == 1
 
     await keys.enter_token(audit)
@@ -179,3 +179,15 @@ async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: No
     assert await page.evaluate("document.querySelector('#recent-log .undo')") is None
     await keys.select("shop/a")
     assert await offered(page, *actions) == ["to-history"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_report_below_a_lock_is_an_ordinary_key(browser: Browser, node: Node) -> None:
+    report = "the check failed: exit status 1"
+    send(node, "POST", "/locks/rollout/shop/lock?ttl=1h", b"web2")
+    send(node, "PUT", "/kv/rollout/shop/lock/failed/web1-1a2b?ttl=1h", report.encode())
+    keys = await open_view(browser, node, "keys/rollout%2Fshop%2Flock%2Ffailed%2Fweb1-1a2b")
+    for part in ("tree", "value-text"):
+        await keys.page.until_text(part, report)
+    await keys.click_row("lock")
+    await keys.page.until_text("ties", "held by “web2”")

@@ -23,7 +23,7 @@ FOCUS = """((one) => {
 })(document.activeElement)"""
 """The name of the focused element, whether the focus is visible, and whether the element is. A transparent field counts as its label."""
 
-HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "summary", "to-docs"]
+HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "show-secrets", "summary", "to-docs"]
 DETAILS = ["Details of node1", "Details of node2", "Details of node3"]
 CARDS = [
     DETAILS[0],
@@ -143,6 +143,7 @@ async def test_a_node_is_added_with_the_keyboard(browser: Browser, nodes: FakeNo
     await page.press("Enter")
     await page.until(is_open)
     assert await visible_focus(page) == "add-id"
+    assert "cloudctl init DIR --add" in await page.text("add-dialog")
     assert [await tab(page) for _ in range(3)] == ["add-raft", "add-http", "add-voter"]
     await page.press("Escape")
     await page.until(f"!{is_open}")

@@ -1,5 +1,6 @@
 """The dashboard of a single real node."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,7 @@ import pytest_twisted
 
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.keys_page import KeysPage
-from tests.support.cluster import nodes_in
+from tests.support.cluster import Node, nodes_in
 
 
 @pytest.mark.quick
@@ -26,3 +27,17 @@ async def test_a_real_node_serves_the_page_and_stores_a_key(browser: Browser, tm
         node.kill()
         await page.until("document.getElementById('live-text').textContent.startsWith('Stale since')")
         page.expect_errors(GONE)
+
+
+@pytest.fixture
+def node(running_browser: Browser, tmp_path: Path) -> Iterator[Node]:
+    with nodes_in(tmp_path) as nodes:
+        yield nodes.add("solo", bootstrap_expect=1).start().wait_ready()
+
+
+@pytest_twisted.ensureDeferred
+async def test_without_tokens_no_lease_is_the_administrators(node: Node, browser: Browser) -> None:
+    node.ask("POST", "/leases?ttl=1h&name=web")
+    page = await browser.open(f"http://127.0.0.1:{node.http_port}/dashboard#locks")
+    await page.until_text("leases-rows", "web")
+    assert "(admin)" not in await page.text("locks")

@@ -72,7 +72,7 @@ async def test_the_token_field_does_not_cover_the_header(
 ) -> None:
     page = await browser.open(nodes.url(), width=width, height=height)
     await page.evaluate("document.getElementById('token-box').open = true")
-    for part in (".served", "#live", "#token-box summary", ".views"):
+    for part in (".served", "#live", "#verdict", ".switch", "#token-box summary", ".views"):
         assert not await page.evaluate(
             f"{OVERLAP}(document.getElementById('token-form'), document.querySelector({part!r}))"
         ), part

@@ -278,7 +278,7 @@ async def test_the_tree_does_not_poll(browser: Browser, nodes: FakeNodes) -> Non
     store(nodes, "a")
     keys = await KeysPage.open(browser, nodes)
     requests = [url for url in keys.page.requests.values() if "/kv" in url]
-    await keys.page.until("/up [2-9] s/.test(document.getElementById('served-detail').textContent)")
+    await keys.page.until("/up [2-9] s/.test(document.querySelector('.node-about')?.textContent)")
     assert [url for url in keys.page.requests.values() if "/kv" in url] == requests
     assert len(requests) == 2, "the first page and the number of keys"
 

@@ -28,8 +28,8 @@ ONE_MINUTE_LATER = """(async () => {
 async def wait_for_two_updates(page: Page) -> None:
     """Wait for two updates of the uptime: two seconds, in which a poll would have been sent."""
     for _ in range(2):
-        before = await page.text("served-detail")
-        await page.until(f"document.getElementById('served-detail').textContent !== {json.dumps(before)}")
+        before = await page.evaluate("document.querySelector('.node-about').textContent")
+        await page.until(f"document.querySelector('.node-about')?.textContent !== {json.dumps(before)}")
 
 
 async def open_live(browser: Browser, make_proxy: Any, streams: str = "pass") -> tuple[Any, Page]:

@@ -1,0 +1,141 @@
+// Guesses which parts of a value are secret. Pure functions.
+//
+// A value can have megabytes, and anybody may have written it. So each pattern either has a bounded
+// length, or cannot fail once it has begun to consume a value.
+
+/** These patterns see a name as lower-case words: "DB_PASSWORD" and "dbPassword" are "db password". */
+const SECRET_PART = /passw|pass ?phrase|secret(?!ar)|credential|tokens?\b/;
+const SECRET_WORD = /\b((db|pg|smtp|store|key|require)?(pass|pwd?)|creds|psk|salt|pepper)\b/;
+const KIND_OF_KEY = /(api|access|private|priv|signing|encryption|master|license|ssh) ?keys?\b/;
+const SECRET_ENDING = /( key|\bkey pem|\b(auth|authorization|bearer|jwt|pin|sig|webhook( url)?))$/;
+/** Settings about a secret, and keys that open nothing. */
+const HARMLESS_ENDING = /\b(ttl|timeout|length|enabled|max tokens|(public|sort|partition|cache|routing) key)$/;
+/** Stricter than for a name: "token-service/" also has ports and hosts. */
+const SECRET_FOLDER = /(secret|password|credential|\bcred|token|(api|access|private|signing|ssh) ?key)s?$/;
+/** A report of `cloudctl run --rolling`. It is named after a host, which says nothing about its text. */
+const ROLLOUT_REPORT = /\/failed\/[^/]+-[0-9a-f]{4,}$/;
+
+/** In each of these, the first group is the secret. */
+const SECRETS_BY_SHAPE = [
+  // postgres://ann:SECRET@db. People forget to encode "@" and "/", so the last "@" ends it.
+  /:\\?\/\\?\/[^\s:/"[]{0,256}:(?!\d{1,5}\\?[/?])((?:(?!:\/\/|",)\S){1,4096})@/dg,
+  // https://SECRET@git.example.org: a token in place of a name
+  /:\/\/([\w-]{20,4096})@/dg,
+  // ann:SECRET@tcp(db)/shop, ann:SECRET@db
+  /(?:^|[\s"'=])(?!mailto:|jdbc:)[\w.-]{1,64}:(?!\\?\/\\?\/)([^\s"]{1,256})@(?!sha256:)/dg,
+  // jdbc:oracle:thin:ann/SECRET@db
+  /:oracle:\w{1,8}:\w{1,128}\/(\S{1,256})@/dg,
+  /-----BEGIN [A-Z ]{0,20}PRIVATE KEY[A-Z ]{0,8}-----\s*([^]*?)(?:\r?\n?-----END|$)/dg,
+];
+
+/** The start of `name=value`, `"name": value` or `name: value`. */
+const FIELD = /(?<![\w.-])(?<name>[\w.-]{1,128})(?<quote>\\?["'])?[ \t]{0,64}(?<sign>[=:])[ \t]*/g;
+/** By their first character. */
+const QUOTED_VALUES = {
+  '"': /"((?:\\.|""|[^"])*)/dy,
+  "'": /'((?:\\.|''|[^'])*)/dy,
+  "{": /(\{(?:\}\}|[^}])*\}?)/dy,
+  "\\": /(\\".*?(?:\\"|$)|.*)/dmy, // Quotes within a JSON string
+};
+/** How far a value without quotes reaches. */
+const IN_A_QUERY = /([^&\s"]*)/dy;
+const IN_A_CONNECTION_STRING = /((?:(?!"(?:[,}\]]|$)| [a-z_]{2,32}=)[^;\r\n])*)/dmy;
+const IN_JSON = /null|true|false|([^\s,\]}]*)/dy;
+const IN_A_LINE = /([|>][+-]?(?:\r?\n[ \t].*)+|.*)/dy;
+const STRING_OR_BRACKET = /"(?:\\.|[^"])*"?|(?<opens>[[{])|(?<closes>[\]}])/g;
+/** How far to look back for the start of a line. */
+const MAX_INDENT = 64;
+
+/** Returns the secret parts of a key's value as {start, end}, in order, and without overlaps. */
+export function secretsIn(key, text) {
+  const found = isSecretKey(key) ? [withoutEdges(text)] : [...byShape(text), ...byFieldName(text)];
+  return merged(found.filter(({ start, end }) => start < end));
+}
+
+export function isSecretKey(key) {
+  if (ROLLOUT_REPORT.test(key)) return false;
+  const folders = key.split("/").map(wordsOf).filter(Boolean);
+  const name = folders.pop() ?? "";
+  if (folders.some((folder) => SECRET_FOLDER.test(folder))) return true;
+  return suggestsSecret(name === "key" ? wordsOf(key) : name); // "tls/key" is like "tls_key".
+}
+
+function wordsOf(name) {
+  const spaced = name.replace(/([a-z])([A-Z])/g, "$1 $2");
+  return spaced.toLowerCase().replace(/[^a-z]+/g, " ").trim();
+}
+
+function suggestsSecret(words) {
+  if (HARMLESS_ENDING.test(words)) return false;
+  return [SECRET_PART, SECRET_WORD, KIND_OF_KEY, SECRET_ENDING].some((pattern) => pattern.test(words));
+}
+
+/** White space around a password is a common mistake, so it stays visible. */
+function withoutEdges(text) {
+  return { start: text.length - text.trimStart().length, end: text.trimEnd().length };
+}
+
+function* byShape(text) {
+  for (const pattern of SECRETS_BY_SHAPE) {
+    for (const match of text.matchAll(pattern)) yield firstGroupOf(match);
+  }
+}
+
+function* byFieldName(text) {
+  let readUpTo = 0;
+  for (const field of text.matchAll(FIELD)) {
+    if (field.index < readUpTo || !suggestsSecret(wordsOf(field.groups.name))) continue;
+    const value = valueOf(field, text);
+    if (value === null) continue;
+    readUpTo = value.end;
+    yield value;
+  }
+}
+
+/** Returns {start, end}, or null if the field has no value. */
+function valueOf(field, text) {
+  const start = field.index + field[0].length;
+  if (field.groups.quote && ["{", "["].includes(text[start])) return { start, end: endOfNested(text, start) };
+  const pattern = QUOTED_VALUES[text[start]] ?? unquotedValue(text, field);
+  if (pattern === null) return null;
+  pattern.lastIndex = start;
+  const value = pattern.exec(text);
+  return value[1] ? firstGroupOf(value) : null;
+}
+
+/** Returns the end of the JSON object or list at `start`. */
+function endOfNested(text, start) {
+  let depth = 0;
+  for (const token of text.slice(start).matchAll(STRING_OR_BRACKET)) {
+    if (token.groups.opens) depth += 1;
+    if (token.groups.closes) depth -= 1;
+    if (depth === 0) return start + token.index + 1;
+  }
+  return text.length;
+}
+
+/** Returns the pattern for a field's value. Null for a colon in a sentence, or before a port. */
+function unquotedValue(text, field) {
+  const { quote, sign } = field.groups;
+  const before = `\n${text.slice(Math.max(0, field.index - MAX_INDENT), field.index)}`;
+  const beginsLine = /\n[ \t-]*(export )?$/.test(before);
+  if (quote) return IN_JSON;
+  if (sign === ":") return beginsLine && !field[0].endsWith(":") ? IN_A_LINE : null;
+  if (beginsLine) return IN_A_LINE;
+  return /[?&]$/.test(before) ? IN_A_QUERY : IN_A_CONNECTION_STRING;
+}
+
+function firstGroupOf(match) {
+  const [start, end] = match.indices[1];
+  return { start, end };
+}
+
+function merged(parts) {
+  const kept = [];
+  for (const part of parts.toSorted((one, other) => one.start - other.start)) {
+    const last = kept.at(-1);
+    if (last && part.start <= last.end) last.end = Math.max(last.end, part.end);
+    else kept.push(part);
+  }
+  return kept;
+}

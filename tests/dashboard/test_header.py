@@ -1,0 +1,40 @@
+"""The header, which all views share."""
+
+import pytest_twisted
+
+from tests.dashboard.browser import GONE, Browser
+from tests.dashboard.cluster_page import STALE, open_cluster
+from tests.dashboard.fake_nodes import FakeNodes
+
+VERDICT = "document.getElementById('verdict')"
+
+
+@pytest_twisted.ensureDeferred
+async def test_every_view_shows_the_verdict_while_it_is_current(browser: Browser, nodes: FakeNodes) -> None:
+    nodes.down.add("node3")
+    page = await open_cluster(browser, nodes)
+    for view in ("keys", "cluster"):
+        await page.click(f"to-{view}")
+        await page.until(f"!document.getElementById('{view}').hidden && {VERDICT}.checkVisibility()")
+        await page.until(f"{VERDICT}.innerText.trim() === 'At risk' && {VERDICT}.dataset.level === 'warn'")
+    page.expect_errors(GONE)
+    await nodes.stop("node1")
+    await page.until(f"{STALE} && !{VERDICT}.checkVisibility()")
+
+
+@pytest_twisted.ensureDeferred
+async def test_long_names_fit_into_one_line_at_1200_pixels(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_cluster(browser, nodes)
+    await page.resize(1200, 600)
+    await page.until("innerWidth === 1200")
+    height, right = await page.evaluate(
+        """(() => {
+            document.getElementById("served-node").textContent = "kv-1.frankfurt.example.org";
+            document.getElementById("verdict-title").textContent = "Data folder unreachable";
+            document.getElementById("token-state").textContent = "set for this tab";
+            document.getElementById("polling").hidden = false;
+            return [document.querySelector(".top").offsetHeight, document.getElementById("to-docs").getBoundingClientRect().right];
+        })()"""
+    )
+    assert height < 60
+    assert right <= 1200
