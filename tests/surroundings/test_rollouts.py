@@ -123,7 +123,6 @@ def test_gunicorn_behind_nginx_fails_no_request(tmp_path: Path) -> None:
             shop.wait_until_all_log("has passed", times=2)
             assert admin.count("rollout/shop/lock/failed/") == 3
             undo_the_typo(admin, shop)
-    print(len(pools), "requests")
     assert set(pools) == {5, 6}
 
 
