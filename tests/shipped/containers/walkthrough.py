@@ -137,5 +137,5 @@ def run_commands(engine: Engine, commands: str, folder: Path = TOP) -> None:
             run_commands(engine, command.replace("--wait", "-d"), folder)
             wait_healthy(engine, engine.containers())
             continue
-        done = engine.attempt("bash", "-c", docker + command, timeout_s=300, folder=folder)
+        done = engine.attempt("bash", "-c", docker + command, timeout_s=TIMEOUT_S, folder=folder)
         check(command, done.returncode == 0, done)
