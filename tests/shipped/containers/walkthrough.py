@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from tests.shipped.containers.engine import HEALTH, TOP, Engine
+from tests.shipped.containers.engine import HEALTH, TIMEOUT_S, TOP, Engine
 from tests.shipped.containers.lifecycle import wait_healthy
 from tests.shipped.containers.nodes import PORTS, admin, ask, get, leader, member, put
 from tests.shipped.containers.report import check, say, wait_for
