@@ -29,8 +29,7 @@ import sys
 from contextlib import suppress
 
 from minicloud.cli.display import output
-from minicloud.cli.processes import keeper
-from minicloud.cli.processes.sentinel import Sentinel
+from minicloud.cli.processes import keeper, sentinel
 
 assert sys.platform != "win32"
 
@@ -39,7 +38,7 @@ class SharedTerminal:
     """The controlling terminal of cloudctl, while a job runs."""
 
     def __init__(self, descriptor: int, job_group: int) -> None:
-        self._sentinel = Sentinel(job_group)
+        self._sentinel = sentinel.Sentinel(job_group)
         self._descriptor = descriptor
         self._job_group = job_group
         self._job_waits = False
