@@ -56,7 +56,8 @@ SMALL_DIFFERENCES = {
     "`Allow` of a 405": ("has `OPTIONS`", "has `HEAD` beside `GET`"),
     "other headers": (
         "`Vary`",
-        "`Server`, `Cache-Control`, `Content-Security-Policy`, `X-Content-Type-Options`, `X-Request-Id`, and those that begin with `Minicloud-`",
+        "`Server`, `Cache-Control`, `Content-Security-Policy`, `X-Content-Type-Options`, `X-Request-Id`,"
+        " and those that begin with `Minicloud-`",
     ),
 }
 """Further rows of the guide's table, which no tool notices: what Consul does, and what minicloud does."""
