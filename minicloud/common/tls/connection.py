@@ -23,7 +23,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from minicloud.common.tls.prompt_writer import PromptWriter, plain_socket
-from minicloud.common.tls.session import Session
+from minicloud.common.tls.session import TlsSession
 
 # Base classes that pass methods such as ``getPeer`` and ``pauseProducing`` on to the TCP transport.
 _TcpMethods: Any = proxyForInterface(ITCPTransport, "transport")
@@ -45,7 +45,7 @@ class TlsFactory(WrappingFactory[Any]):
         if protocol is None:
             return None
         kind = _HalfCloseableConnection if IHalfCloseableProtocol.providedBy(protocol) else TlsConnection
-        return kind(protocol, Session(self._context()))
+        return kind(protocol, TlsSession(self._context()))
 
 
 @implementer(ISSLTransport)
@@ -61,10 +61,10 @@ class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[mis
 
     transport: Any
 
-    def __init__(self, wrapped: Any, session: Session, *, sends_at_once: bool = True, lingers: bool = True) -> None:
+    def __init__(self, wrapped: Any, session: TlsSession, *, sends_at_once: bool = True, lingers: bool = True) -> None:
         self.wrapped = wrapped
         self.disconnecting = False
-        self._session: Session | None = session
+        self._session: TlsSession | None = session
         """None once the connection is aborted or lost."""
         self._sends_at_once = sends_at_once
         self._lingers = lingers
@@ -144,7 +144,7 @@ class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[mis
         """Encrypt and send."""
         self.write(b"".join(data))
 
-    def _send_held(self, session: Session) -> None:
+    def _send_held(self, session: TlsSession) -> None:
         self._held = session.encrypt(self._held)
         if self._held:
             return
@@ -153,7 +153,7 @@ class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[mis
         elif self._producer is not None:
             self._producer.resumeProducing()
 
-    def _flush(self, session: Session) -> None:
+    def _flush(self, session: TlsSession) -> None:
         """Send the session's output. After an error, that is an alert, and the connection closes."""
         if output := session.take_output():
             self._writer.write(output)
@@ -171,7 +171,7 @@ class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[mis
         elif self._has_input_ended or not self._lingers:
             self.transport.loseConnection()  # without a close_notify, because output is missing
 
-    def _close(self, session: Session) -> None:
+    def _close(self, session: TlsSession) -> None:
         session.close()
         self._flush(session)
         if self._has_input_ended or not (self._lingers and session.is_established):

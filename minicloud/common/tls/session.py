@@ -14,7 +14,7 @@ RECORD_BYTES = 16 * 1024
 """The most that a record holds (RFC 8446, section 5.1), so a read of this size takes all of one."""
 
 
-class Session:
+class TlsSession:
     """One side of TLS. After each call, ``take_output`` has what must go to the other side.
 
     ``host``: the name or address that the other side's certificate must have.

@@ -14,7 +14,7 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 
 from minicloud.common.errors import StartError
-from minicloud.common.tls.session import Session
+from minicloud.common.tls.session import TlsSession
 from minicloud.config import TlsSettings
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 from tests.support.certificates import Authority
@@ -34,7 +34,7 @@ def received_certificates(connections: HttpsConnections, authority: Path) -> lis
     context.set_verify(SSL.VERIFY_PEER, lambda *arguments: bool(arguments[-1]))
     client = SSL.Connection(context, None)
     client.set_connect_state()
-    server = Session(connections.context)
+    server = TlsSession(connections.context)
     while not server.is_established:
         with contextlib.suppress(SSL.WantReadError):
             client.do_handshake()
