@@ -10,7 +10,7 @@ ENTRY_BYTES = 2048
 """What an entry counts beside its events. Its id may be all that keeps a long prefix in memory."""
 
 
-class _Entry(NamedTuple):
+class _EncodedBatch(NamedTuple):
     events: bytes
     valid_until: float
 
@@ -20,7 +20,7 @@ class EncodedBatches:
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
-        self._entries: OrderedDict[Hashable, _Entry] = OrderedDict()
+        self._entries: OrderedDict[Hashable, _EncodedBatch] = OrderedDict()
         self.byte_size = 0
 
     def get(self, batch_id: Hashable, now: float) -> bytes | None:
@@ -37,7 +37,7 @@ class EncodedBatches:
         self.byte_size += len(events) + ENTRY_BYTES
         while self._entries and self.byte_size > self._max_bytes:
             self._drop(next(iter(self._entries)))
-        self._entries[batch_id] = _Entry(events, valid_until)
+        self._entries[batch_id] = _EncodedBatch(events, valid_until)
 
     def clear(self) -> None:
         """Drop all entries."""

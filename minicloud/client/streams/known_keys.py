@@ -87,5 +87,3 @@ class KnownKeys:
         if self._held is not None:
             yield self._held
         self._held = event
-
-
