@@ -13,6 +13,7 @@ import pytest
 
 from minicloud import Client
 from tests.support.cluster import Node, nodes_in, wait_for
+from tests.support.person import CTRL_C, Person
 from tests.support.ports import free_ports
 from tests.support.processes import START_LIMIT_S
 from tests.support.recording_program import STATUS_OF_FAILED_START
@@ -202,6 +203,19 @@ def test_a_wrong_url_is_not_fatal(start: Start) -> None:
     service = start("one", *HARDLY_WATCHED, "--health", f"http://127.0.0.1:{free_ports(1)[0]}")
     service.wait_for_message("Check the URL of --health, or give --rollback more time.")
     assert service.quit(7) == 7
+
+
+@posix
+def test_ctrl_c_is_no_failure_even_if_the_program_handles_it(node: Node, kv: Client, start: Start) -> None:
+    first = passed(start("one", *HARDLY_WATCHED))
+    kill(first)
+    kv.put("shop/host", "db2")
+    program = python("input('name? ')\ntry: print('waits'); input()\nexcept KeyboardInterrupt: sys.exit(9)")
+    options = ("-s", f"{node.host}:{node.http_port}", "--rollback", "1h", "--cache", str(first.folder / "cache"))
+    person = Person("run", "shop/", *options, "--", *program)
+    person.wait_for(b"name? ", then=b"Ann\n")
+    person.wait_for(b"waits", then=CTRL_C)
+    assert person.status() == 9
 
 
 SERVER_WITH_CHILD = """

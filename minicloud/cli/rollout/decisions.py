@@ -18,6 +18,7 @@ SERVING    has passed                there are settings to try           WAITING
 WAITING    has passed, is outdated   we hold the lock, nobody is down    STOPPING
                                      the change is undone                SERVING
 STOPPING   is told to end            it has ended                        IDLE
+OVER       was the last              cloudctl exits
 =========  ========================  ==================================  =========
 
 After a failure, the next copy gets the *earlier* settings: the last that have passed. If those
@@ -25,7 +26,8 @@ fail, too, the change is not to blame, and the instance is *down* until some cop
 tries the newest and the earlier settings in turn, with growing pauses.
 
 A first copy may have no other settings to go back to. If it ends, the instance is OVER, as when a
-copy ends that has passed. If it is unhealthy, it serves all the same.
+copy ends that has passed. If it is unhealthy, it serves all the same, unless an instance is reported
+down. That may be this one before a restart, which must not free the next victim. So it is down, too.
 
 The driver tells what happens, with ``tick`` and the ``note_`` methods, and then reads what to do.
 """
@@ -90,6 +92,7 @@ class Rollout:
         self._messages: list[str] = []
 
         self._newest = newest
+        self._cached = cached
         self._earlier = None if cached == newest else cached
         self._running = newest
         """The settings of the copy, or of the last one."""
@@ -110,7 +113,8 @@ class Rollout:
 
         self._has_turn = False
         """From the decision to stop a healthy copy until another one has passed."""
-        self._others_down: Sequence[str] = ()
+        self._others_down: Sequence[str] | None = None
+        """None until the first news in this step."""
 
     # What to do
 
@@ -126,6 +130,12 @@ class Rollout:
     def is_serving(self) -> bool:
         """Whether the copy is no longer watched, nor told to end."""
         return self.step in (RolloutStep.SERVING, RolloutStep.WAITING)
+
+    @property
+    def asks_about_others(self) -> bool:
+        """Whether to call ``note_others`` again and again."""
+        may_have_been_down = self._earlier is None and self._checks_health
+        return self.step is RolloutStep.WAITING or (may_have_been_down and self._others_down is None)
 
     @property
     def wants_lock(self) -> bool:
@@ -151,13 +161,15 @@ class Rollout:
         if newest == self._newest:
             return
         self._newest = newest
+        self._earlier = self._earlier or self._cached
         self._has_newest_failed = False
         self._has_second_try = True
-        if self._is_down and newest != self._running:  # The change may be the cure.
+        is_running = self.step is not RolloutStep.IDLE and newest == self._running
+        if self._is_down and not is_running:  # The change may be the cure.
             self._goes_back = False
             self._pause_s = FIRST_PAUSE_S
             self._pause_ends_at = -inf
-        if self.is_serving and newest == self._running:
+        if self.is_serving and is_running:
             self._say(f"At revision {newest.revision}, the settings are those that the program has. It goes on.")
             self.step = RolloutStep.SERVING
             self._failure = None
@@ -171,21 +183,24 @@ class Rollout:
                 self._pass()
         elif self.step is RolloutStep.SERVING and self._running != self._newest and not self._has_newest_failed:
             self.step = RolloutStep.WAITING
-            self._others_down = ()
+            self._others_down = None
 
     def note_others(self, down: Sequence[str], *, has_lock: bool) -> None:
-        """Take the names of the other instances that are down. Call this repeatedly while WAITING.
+        """Take the names of the other instances that are down.
 
         ``has_lock``: these names and the settings were read under the lock, which is still held.
         """
+        before = self._others_down
+        self._others_down = down
         if self.step is not RolloutStep.WAITING:
             return
-        if down and down != self._others_down:
+        if down and down != before:
             self._say(
                 f"Revision {self._newest.revision} waits, because an instance is down: {', '.join(down)}. "
                 "Mend that instance, or stop it. Its report ends a minute after its process."
             )
-        self._others_down = down
+        elif before is None and not has_lock:
+            self._say(f"Revision {self._newest.revision} waits for the lock.")
         if has_lock and not down:
             self._say(f"Restarting for revision {self._newest.revision}. {self._newest.changes_from(self._running)}")
             self.step = RolloutStep.STOPPING
@@ -242,8 +257,6 @@ class Rollout:
             self._has_newest_failed = False
             self._has_second_try = False
             self._say(f"Revision {self._newest.revision} may not be to blame, so it gets one more try.")
-        elif self._has_newest_failed and self._is_down:
-            self._say_no_retry()
         self.passed = self._running
         self._serve()
 
@@ -258,10 +271,14 @@ class Rollout:
 
     def _fail_unhealthy(self, reason: str, now: float) -> None:
         advice = "Check the URL of --health, or give --rollback more time."
-        if self._earlier is None:
-            self._say(f"Warning: {reason}. It runs on, because there are no other settings to go back to. {advice}")
+        if self._earlier is None and not self._others_down:
+            self._say(
+                f"Warning: {reason}. It runs on, because there are no other settings to go back to, "
+                f"but no cache gets its settings. {advice}"
+            )
             self._serve()
             return
+        self._earlier = self._earlier or self._running
         was_down = self._is_down
         self._fail(reason, now, longest_pause_s=LONGEST_UNHEALTHY_PAUSE_S)
         self.step = RolloutStep.UNHEALTHY if self._is_down else RolloutStep.STOPPING
@@ -273,7 +290,7 @@ class Rollout:
         earlier = self._earlier
         assert earlier is not None, "there are settings to go back to"
         if failed == self._newest:
-            failed = self._newest
+            failed = self._newest  # for its revision, as in _pass
             self._has_newest_failed = True
         if failed == self._newest or self._failure is None:
             self._failure = SettingsFailure(revision=failed.revision, reason=reason)
@@ -290,10 +307,9 @@ class Rollout:
         else:
             self._say(f"{news} {failed.changes_from(earlier)} Going back to revision {earlier.revision}.")
             if self._has_newest_failed:
-                self._say_no_retry()
-
-    def _say_no_retry(self) -> None:
-        self._say("The failed settings are tried again only if the variables change, or cloudctl is restarted.")
+                self._say(
+                    "If that passes, the change is tried again only if the variables change, or cloudctl is restarted."
+                )
 
     def _say(self, message: str) -> None:
         self._messages.append(message)

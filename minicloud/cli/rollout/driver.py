@@ -55,7 +55,7 @@ class RolloutDriver:
                     must_end=self._must_stop_copy,
                     reloads=True,
                     stops_first_alone=True,
-                    may_leave_processes=lambda: rollout.is_serving,
+                    is_on_trial=lambda: not rollout.is_serving,
                 )
             except click.ClickException as error:
                 self._note_end(f"cloudctl {error.message.removesuffix('.')}")
@@ -111,7 +111,7 @@ class RolloutDriver:
     def _poll_others(self) -> None:
         if self._fleet is None:  # It is always the turn of an instance that is alone.
             self._rollout.note_others([], has_lock=True)
-        elif self._rollout.step is not RolloutStep.WAITING:
+        elif not self._rollout.asks_about_others:
             self._fleet.stop_looking()
         elif (view := self._fleet.look()) is not None:
             if view.state is not None:

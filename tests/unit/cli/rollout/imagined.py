@@ -162,7 +162,7 @@ class Instance:
             rollout.note_health("" if self.is_healthy else "HTTP status 500", world.now)
             if rollout.is_serving:  # Nobody asks any more, so it may be healthy from now on.
                 self.copy.was_last_seen_unhealthy = False
-        if rollout.step is RolloutStep.WAITING and not self.is_cut_off:
+        if rollout.asks_about_others and not self.is_cut_off:
             if world.holder == self.name:
                 rollout.note_settings(world.newest)
             rollout.note_others(world.down_besides(self.name), has_lock=world.holder == self.name)

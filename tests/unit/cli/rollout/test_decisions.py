@@ -27,8 +27,9 @@ def test_a_typo_is_tried_once_and_its_undo_restarts_nothing(world: World, one: I
     world.put(typo)
     world.run(100)
     assert (one.report.is_down, one.report.failure.revision, world.holder) == (False, 2, None)
-    assert "Changed: POOL. Going back to revision 1." in one.log[1]
-    assert "only if the variables change, or cloudctl is restarted" in one.log[2]
+    assert one.log[0] == "Revision 2 waits for the lock."
+    assert "Changed: POOL. Going back to revision 1." in one.log[2]
+    assert "only if the variables change, or cloudctl is restarted" in one.log[3]
     world.put(typo)
     world.run(20)
     world.put("good")
@@ -53,6 +54,14 @@ def test_a_first_copy_that_ends_is_the_last_and_is_reported_down(world: World, c
     one = world.add(cache=cache, trouble=ENDS)
     world.run(30)
     assert (one.rollout, one.values, one.report.is_down) == (None, ["good"], True)
+
+
+def test_if_a_start_from_the_cache_fails_newer_settings_are_tried(world: World) -> None:
+    one = world.add(cache=version("outdated", 0), is_cut_off=True)
+    one.copy.stops_at = 2
+    one.is_cut_off = False
+    world.run(30)
+    assert (one.values, one.report) == (["outdated", "good"], None)
 
 
 def test_a_copy_that_ends_after_it_has_passed_is_the_last(world: World, one: Instance) -> None:
@@ -118,8 +127,9 @@ def test_a_slow_start_passes_during_a_pause(world: World, one: Instance) -> None
 
 
 @each_fault
+@pytest.mark.parametrize("keeps_cache", [True, False])
 def test_an_instance_that_is_down_halts_the_others_even_if_it_is_restarted(
-    world: World, one: Instance, fault: str
+    world: World, one: Instance, fault: str, keeps_cache: bool
 ) -> None:
     other = world.add()
     world.run(5)
@@ -129,6 +139,7 @@ def test_an_instance_that_is_down_halts_the_others_even_if_it_is_restarted(
         world.run(30)
         assert one.name in other.log[-1]
         one.stop()
+        one.cache = one.cache if keeps_cache else None
         one.start()
     assert other.values == ["good"]
     assert "Mend that instance, or stop it" in other.log[-1]
