@@ -23,7 +23,7 @@ from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import PIECE_BYTES, ClientRequest
 from minicloud.client.routing.calls import Call
 from minicloud.client.routing.redirects import Redirects
-from minicloud.client.routing.sender import Sender
+from minicloud.client.routing.sender import AttemptSender
 from minicloud.client.routing.server_order import ServerOrder
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.client.transports.interface import Outcome, Signal, Transport
@@ -38,7 +38,7 @@ class Pings:
 
     _transport: Transport
     _order: ServerOrder
-    _sender: Sender
+    _sender: AttemptSender
     _redirects: Redirects
 
     async def send(self, server: str, call: Call, until: float = inf) -> Outcome:

@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from minicloud.client.errors import ClientError, FailedAttempt, ForeignRedirect
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import members
-from minicloud.client.routing.sender import Sender
+from minicloud.client.routing.sender import AttemptSender
 from minicloud.client.routing.server_order import ServerOrder
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.client.routing.tokens import TokenPolicy
@@ -32,7 +32,7 @@ class Redirects:
     _transport: Transport
     _order: ServerOrder
     _tokens: TokenPolicy
-    _sender: Sender
+    _sender: AttemptSender
 
     async def follow(
         self, server: str, request: ClientRequest, deadline: float, was_left: Callable[[], bool] = lambda: False

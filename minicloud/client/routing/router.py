@@ -19,7 +19,7 @@ from minicloud.client.routing.calls import Call
 from minicloud.client.routing.pings import Pings, needs_ping
 from minicloud.client.routing.proxies import check_stays_under_path
 from minicloud.client.routing.redirects import Redirects
-from minicloud.client.routing.sender import Sender
+from minicloud.client.routing.sender import AttemptSender
 from minicloud.client.routing.server_order import ServerOrder, Shortcuts
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S, TimeLimits
 from minicloud.client.routing.tokens import TokenPolicy
@@ -50,7 +50,7 @@ class Router:
         self.addresses = Addresses(transport)
         self.tokens = TokenPolicy(token, tuple(servers))
         self._shortcuts = Shortcuts()
-        self._sender = Sender(transport, self.order, self.addresses, self.tokens)
+        self._sender = AttemptSender(transport, self.order, self.addresses, self.tokens)
         redirects = Redirects(transport, self.order, self.tokens, self._sender)
         self._pings = Pings(transport, self.order, self._sender, redirects)
 

@@ -20,7 +20,7 @@ from minicloud.common.limits import IDLE_CONNECTION_S
 
 
 @define
-class Sender:
+class AttemptSender:
     """Sends requests, and tells the orders of servers and addresses what has failed."""
 
     _transport: Transport
