@@ -25,7 +25,7 @@ from minicloud.cli.reactor_thread import CLEAN_UP_S, Task, now, reactor, until, 
 from minicloud.cli.rollout.decisions import FailureReport
 from minicloud.client import ClientError, TwistedClient, TwistedLock
 from minicloud.client.api.rights import may_write_under
-from minicloud.client.streams.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.prefix_reader import PrefixReader, PrefixState
 from minicloud.common.text import one_line, printable
 
 TTL_S = 10.0

@@ -12,7 +12,7 @@ from minicloud.cli.reactor_thread import Task, reactor
 from minicloud.cli.settings.source import SettingsSource
 from minicloud.cli.settings.versions import SettingsFailure, SettingsVersion, revision_of_change
 from minicloud.client import ClientError
-from minicloud.client.streams.prefix_reader import PrefixState
+from minicloud.client.prefix_reader import PrefixState
 from minicloud.common.text import printable
 
 QUIET_S = 1.0

@@ -21,7 +21,7 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
-from minicloud.client.streams.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.prefix_reader import PrefixReader, PrefixState
 from minicloud.common.text import printable
 
 if TYPE_CHECKING:
