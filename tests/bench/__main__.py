@@ -83,7 +83,11 @@ def parse() -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("parts", nargs="*", metavar="PART", help="what to measure (default: all parts)")
-    parser.add_argument("--peers", action="store_true", help="also measure the etcd and the Consul on PATH")
+    parser.add_argument(
+        "--peers",
+        action="store_true",
+        help="also measure the etcd and the Consul on PATH, in production, requests, clients, distance and consul-routes",
+    )
     parser.add_argument("--checkout", type=checkout, metavar="FOLDER", help="also measure the nodes of that checkout")
     for name, kind, default, meaning in (
         ("seconds", positive, "2", "length of each run"),

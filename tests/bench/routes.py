@@ -1,4 +1,12 @@
-"""Whether any request stalls a node, or fills its memory. ``route_table`` has the requests."""
+"""Whether any request stalls a node, or fills its memory. ``route_table`` has the requests.
+
+- The three nodes have the limits for 512 MiB. The store has 100,000 keys with values of 100 bytes.
+- The leader gets each request alone, and then on 100 connections at once.
+- The figure is the processor time of the longest turn on any node. If that exceeds 100 ms, the best
+  of three runs counts. The peak of memory is that of the largest node; only Linux reports it.
+- The part fails after a turn above 250 ms, an election, more than 512 MiB, or the status 500 or 504.
+  A busy node may respond with 503. Consul's API says that with a 500 that has ``Retry-After``.
+"""
 
 from __future__ import annotations
 
