@@ -7,6 +7,8 @@ deadline if no server was reachable, if a response was unreadable, or by ``Call.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
+from math import inf
 from typing import NamedTuple
 
 from minicloud.client.arguments import check_token
@@ -16,12 +18,13 @@ from minicloud.client.requests import NEXT_IN_SERIES, ClientRequest
 from minicloud.client.responses import problem
 from minicloud.client.routing.addresses import Addresses
 from minicloud.client.routing.calls import Call
+from minicloud.client.routing.hedging import HedgedRead
 from minicloud.client.routing.pings import Pings, needs_ping
 from minicloud.client.routing.proxies import check_stays_under_path
 from minicloud.client.routing.redirects import Redirects
 from minicloud.client.routing.sender import AttemptSender
 from minicloud.client.routing.server_order import ServerOrder, Shortcuts
-from minicloud.client.routing.timeouts import READ_TIMEOUT_S, TimeLimits
+from minicloud.client.routing.timeouts import READ_TIMEOUT_S, SHORT_TIMEOUT_S, TimeLimits
 from minicloud.client.routing.tokens import TokenPolicy
 from minicloud.client.series import Series
 from minicloud.client.servers import origin_of
@@ -122,10 +125,10 @@ class Router:
             check_stays_under_path(request, self.order.configured)
         now = self._transport.now()
         has_several_servers = len(self.order.configured) > 1
-        limits = TimeLimits(now, now + timeout_s, has_several_servers, extra_s)
+        call = Call(request, TimeLimits(now, now + timeout_s, has_several_servers, extra_s))
         if extra_s and not needs_ping(request):
-            limits.add_extra_time()
-        return Call(limits.save_time_for_second_server(request), limits)
+            call.limits.add_extra_time()
+        return call
 
     async def _carry_out(self, call: Call) -> NodeResponse:
         token = self.tokens.token
@@ -191,13 +194,13 @@ class Router:
             if was_redirected_to or not call.has_time_for(server, call.limits.attempted_at):
                 continue
             try:
-                outcome = await self._pings.send(server, call)
+                responder, outcome = await self._attempt(server, call)
             except ForeignRedirect as error:
                 if call.unknown is None:
                     raise
                 raise call.error() from error  # An earlier attempt may have taken effect.
             if not isinstance(outcome, FailedAttempt):
-                self.order.prefer(server, call.request)
+                self.order.prefer(responder, call.request)
                 if call.request.writes:
                     self._notice_forwarding(outcome)
                 return outcome
@@ -208,3 +211,24 @@ class Router:
             if attempt.is_unreadable:
                 raise InvalidResponse(attempt.server, attempt.reason)
         return None
+
+    def _servers_to_hedge_with(self, server: str, call: Call) -> list[str]:
+        """Return the servers that also get a read if this one is silent. Usually there are none."""
+        request = call.request
+        limits = call.limits
+        if request.writes or request.delay_s or limits.deadline >= limits.started_at + SHORT_TIMEOUT_S:
+            return []
+        if limits.attempted_at < self.addresses.connected_until.get(server, -inf):
+            return []  # It has just responded, and a thread for each read would slow ``Client`` down.
+        return [each for each in self.order.for_request(request) if each != server and each not in call.attempts]
+
+    async def _attempt(self, server: str, call: Call) -> tuple[str, Outcome]:
+        """Return this server and its outcome, or another server that has won a hedged read."""
+        others = self._servers_to_hedge_with(server, call)
+        if not others:
+            return server, await self._pings.send(server, call)
+        read = HedgedRead(self._transport, partial(self._pings.send, call=call))
+        responder, outcome = await read.race(server, others, call.limits.head_start_s())
+        if responder != server:
+            self.order.demote(server)
+        return responder, outcome

@@ -8,7 +8,7 @@ A PUT has a timeout of 10 s, and the servers A and B. A hangs, and B knows no le
 3.80 s  The next round begins with B, because A was silent. If B succeeds, the call returns.
 10.0 s  Otherwise, it raises OutcomeUnknown by this deadline, because of the attempt at A.
 
-With a timeout of only 2 s, A would get 1 s, so that B is still asked.
+With a timeout of only 2 s, A would use it up. A read would also go to B after 1 s: see ``hedging``.
 
 A cluster that is slow, but works, must not fail every attempt. So each method ``stretch_…`` doubles
 one limit after a failure. None of them moves the deadline.
@@ -29,11 +29,8 @@ from minicloud.common.limits import CONNECT_TIMEOUT_S
 READ_TIMEOUT_S = 2.0
 """Seconds without any data from a server before the client tries the next one. Keeps a frozen server from using up the whole timeout."""
 
-MIN_READ_TIMEOUT_S = 0.25
-"""However short a timeout or a ttl is. With less, no request might succeed on a slow disk or link."""
-
-SECOND_SERVER_S = 1.0
-"""What a silent first server must leave of a timeout, unless that is more than half of it."""
+SHORT_TIMEOUT_S = READ_TIMEOUT_S + 1.0
+"""Of a timeout below this, one silent server leaves too little for the next."""
 
 REPEAT_S = 50.0
 """How long a write with an unknown outcome is retried, in seconds. Nodes remember an Idempotency-Key for 60 s. A retry that arrived
@@ -70,14 +67,9 @@ class TimeLimits:
     attempted_at: float = 0.0
     """When the latest attempt began."""
 
-    def save_time_for_second_server(self, request: ClientRequest) -> ClientRequest:
-        """Shorten the read timeout and that of pings, if one silent server could use up the call."""
-        timeout_s = self.deadline - self.started_at
-        first_s = max(timeout_s - SECOND_SERVER_S, timeout_s / 2, MIN_READ_TIMEOUT_S)
-        if first_s >= READ_TIMEOUT_S or not self.has_several_servers:
-            return request
-        self.ping_s = first_s
-        return evolve(request, read_timeout_s=min(first_s, request.read_timeout_s or inf))
+    def head_start_s(self) -> float:
+        """Return how long a hedged read waits for its first server alone."""
+        return (self.deadline - self.attempted_at) / 2
 
     def add_extra_time(self) -> None:
         """Move the deadline by ``extra_s``, once."""

@@ -67,30 +67,6 @@ def test_a_missing_right_is_named_although_a_hung_node_got_the_write(network: Ne
     assert [seen.server for seen in network.seen] == [A, B]
 
 
-@pytest.mark.parametrize("timeout_s", [0.5, 1.0, 2.0, 2.1])
-@pytest.mark.parametrize(
-    ("call", "response"),
-    [
-        pytest.param(lambda kv: kv.get("k"), found(b"v", 3), id="read"),
-        pytest.param(lambda kv: kv.put("k", b"v"), DONE, id="write"),
-        pytest.param(CALLS["create_token"], DONE, id="write after a ping"),
-    ],
-)
-def test_a_short_timeout_still_reaches_the_second_server(network: Network, call, response, timeout_s: float) -> None:
-    network.serve(A, always=silence)
-    network.serve(B, response)
-    network.result(call(network.client(A, B, timeout_s=timeout_s)), within_s=0.75 * timeout_s)
-    assert network.seen[-1].server == B
-
-
-def test_the_only_server_gets_all_of_a_short_timeout(network: Network) -> None:
-    network.serve(A, always=found(b"v", 3))
-    client = network.client(A, timeout_s=2.0)
-    network.result(client.get("k"))
-    network.result(client.get("k"))
-    assert [seen.uri for seen in network.seen] == ["/kv/k?timeout=1750ms"] * 2
-
-
 def test_a_node_that_has_just_responded_is_pinged_too(network: Network) -> None:
     network.serve(A, DONE, always=silence)
     network.serve(B, DONE)
