@@ -58,6 +58,8 @@ class FolderChange:
     """The new path of each folder that is renamed."""
     lines: list[str] = Factory(list)
     """What the user is told."""
+    hides_from_git: bool = False
+    """Whether the cluster's folder itself gets an IGNORE_FILE."""
 
 
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
@@ -114,6 +116,8 @@ def _stage(staging: Path, request: str, change: FolderChange) -> None:
         target.parent.parent.mkdir(0o700, exist_ok=True)
         target.parent.mkdir(0o700, exist_ok=True)
         _write(target, content)
+    if change.hides_from_git:
+        _write(staging / IGNORE_FILE, IGNORE_ALL)
     plan = {"request": request, "set_aside": change.set_aside, "lines": change.lines}
     _write(staging / _PLAN, json.dumps(plan).encode())
 
@@ -136,6 +140,8 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
         _discard(staging)
         return "", []
     plan = json.loads(plan_file.read_bytes())
+    if (staging / IGNORE_FILE).exists():
+        _rename(staging / IGNORE_FILE, folder / IGNORE_FILE)
     for old, new in plan["set_aside"].items():
         if (folder / old).exists() and not (folder / new).exists():
             (folder / new).parent.mkdir(0o700, exist_ok=True)

@@ -18,11 +18,5 @@ def make_private_folder(path: Path) -> None:
     """
     path.mkdir(0o700, parents=True, exist_ok=True)
     if not any(path.iterdir()):
-        hide_from_git(path)
-
-
-def hide_from_git(folder: Path) -> None:
-    """Make git ignore all that is in a folder, unless the user has put rules of their own there."""
-    if not (folder / IGNORE_FILE).exists():
-        with open_output(str(folder / IGNORE_FILE)) as file:
+        with open_output(str(path / IGNORE_FILE)) as file:
             file.write(IGNORE_ALL)

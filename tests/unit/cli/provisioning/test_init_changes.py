@@ -263,7 +263,7 @@ def test_after_a_kill_at_any_step_the_same_command_finishes_the_change_and_leave
         if cloudctl("init", "prod", *words).status != 0:
             refused_after.append(steps)
         check_cluster(**{name: f"10.0.0.{number}:9001" for name, number in hosts.items()})
-        assert {each.name for each in PROD.iterdir()} - {"_removed"} == {"ca", "client", *hosts}
+        assert {each.name for each in PROD.iterdir()} - {"_removed"} == {".gitignore", "ca", "client", *hosts}
         assert list(PROD.rglob("*.part")) == []
     assert steps > 10
     assert refused_after in ([], [steps - 1]), "only when nothing but an empty staging folder was left"
