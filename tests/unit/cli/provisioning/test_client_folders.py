@@ -136,6 +136,16 @@ def test_a_replacement_leaves_every_other_token(cloudctl: Cloudctl, present: str
     assert names(cloudctl) == ["heir", "shop"]
 
 
+def test_a_folder_with_a_revoked_token_is_told_how_to_get_a_new_one(cloudctl: Cloudctl) -> None:
+    cloudctl(*CREATE)
+    cloudctl("token", "revoke", "shop")
+    assert f"delete {TOKEN}" in cloudctl(*REPLACE).err
+    TOKEN.unlink()
+    done = cloudctl("token", "create", "shop-2", "--to", "app")
+    assert (done.status, done.err) == (0, "")
+    assert author_of_a_write(cloudctl) == "shop-2"
+
+
 def test_a_replacement_on_a_full_disk_keeps_the_old_token(cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(descriptor: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
