@@ -9,8 +9,9 @@ from tests.dashboard.browser import Browser, Page
 from tests.dashboard.fake_nodes import FakeNodes
 
 EXACT = """(node) => [...node.childNodes].map((part) => part.nodeType === Node.TEXT_NODE ? part.data
-    : String.fromCodePoint(parseInt(part.textContent.slice(2), 16))).join("")"""
-"""The original text of an element that shows invisible characters by their code points."""
+    : {"␣": " ", "⇥": "\\t", "↵": "\\n", CR: "\\r"}[part.textContent]
+    ?? String.fromCodePoint(parseInt(part.textContent.slice(2), 16))).join("")"""
+"""The original text of an element that shows invisible characters by symbols or code points."""
 ROWS = """[...document.querySelectorAll("#tree .tree-row[role=treeitem]")]
     .sort((one, other) => one.dataset.row - other.dataset.row)"""
 FOCUSED_ROW = "document.activeElement.querySelector('.tree-name')?.textContent"

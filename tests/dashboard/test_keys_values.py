@@ -27,7 +27,7 @@ async def test_a_key_is_shown_with_its_revisions_version_and_size(browser: Brows
     assert await keys.page.text("value-title") == "k"
     details = [await keys.page.text(f"meta-{name}") for name in ("revision", "created", "version", "size")]
     assert details == ["1234", "17", "5", "8 bytes"]
-    assert await keys.value() == "Grüße\n"
+    assert await keys.value() == "Grüße↵"
     reads = [url for url in keys.page.requests.values() if "/kv/" in url]
     assert len(reads) == 1, "one request is enough"
 
