@@ -44,7 +44,7 @@ class Traffic:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=RESPONSE_TIMEOUT_S)
         keys = list(self.values)
         for number in count():
-            key = keys[number % len(keys)]
+            key = keys[number // 3 % len(keys)]  # Every third request is a write.
             with suppress(OSError, http.client.HTTPException):
                 self._send(connection, key, number)
             wave = 1 + (number // 150) % 5

@@ -31,7 +31,9 @@ def stored(node: Node, key: str) -> dict:
 
 
 def new_token(node: Node, **fields: object) -> str:
-    return send(node, "POST", "/tokens", json.dumps(fields).encode(), Content_Type="application/json")["token"]
+    response = send(node, "POST", "/tokens", json.dumps(fields).encode(), Content_Type="application/json")
+    assert "token" in response, response
+    return response["token"]
 
 
 async def open_view(browser: Browser, node: Node, view: str, token: str = TOKEN) -> KeysPage:

@@ -57,7 +57,7 @@ FORMATS = {
     "[]": [True, "text", ""],
     "[0xed, 0xa0, 0x80]": [False, "hex", "0000  ed a0 80"],
     "[0x61, 0x00]": [False, "hex", "0000  61 00"],
-    "[0x61, 0x09, 0x0a]": [True, "text", "a\t\n"],
+    "[0x61, 0x09, 0x0a, 0x62]": [True, "text", "a\t\nb"],
     "[0x7b, 0x7d]": [True, "json", "{}"],
 }
 """The bytes of a value, whether they are text without control characters, the format that the page selects, and the result."""
@@ -78,7 +78,7 @@ async def test_the_selected_format_suits_the_value(browser: Browser, nodes: Fake
         found = await page.evaluate(
             f"""(() => {{
                 const found = formats.formatsOf(new Uint8Array({bytes_}));
-                return [found.isPlain, found.best, formats.present(found, found.best).shown];
+                return [found.isPlain, found.best, formats.present("k", found, found.best).shown];
             }})()"""
         )
         assert found[:2] == [is_plain, best], bytes_
