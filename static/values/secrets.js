@@ -4,14 +4,17 @@
 // length, or cannot fail once it has begun to consume a value.
 
 /** These patterns see a name as lower-case words: "DB_PASSWORD" and "dbPassword" are "db password". */
-const SECRET_PART = /passw|pass ?phrase|secret(?!ar)|credential|tokens?\b/;
-const SECRET_WORD = /\b((db|pg|smtp|store|key|require)?(pass|pwd?)|creds|psk|salt|pepper)\b/;
-const KIND_OF_KEY = /(api|access|private|priv|signing|encryption|master|license|ssh) ?keys?\b/;
+const SECRET_PART = /passw|pass ?(phrase|code)|secret(?!ar)|credential|tokens?\b/;
+const SECRET_WORD = /\b((db|pg|smtp|ssh|store|key|require|admin|root|user|bind)?(pass|pwd?)|creds|psk|salt|pepper)\b/;
+const KIND_OF_KEY = /(api|app|auth|account|access|private|priv|signing|encryption|master|license|ssh) ?keys?\b/;
+const SSH_KEY_FILE = /\bid (rsa|ecdsa|ed)$/;
+/** "STRIPE_KEY_LIVE" counts like "STRIPE_KEY". */
+const VARIANT = / (live|test|dev|staging|prod|production|old|new|previous|primary|secondary)$/;
 const SECRET_ENDING = /( key|\bkey pem|\b(auth|authorization|bearer|jwt|pin|sig|webhook( url)?))$/;
 /** Settings about a secret, and keys that open nothing. */
 const HARMLESS_ENDING = /\b(ttl|timeout|length|enabled|max tokens|(public|sort|partition|cache|routing) key)$/;
 /** Stricter than for a name: "token-service/" also has ports and hosts. */
-const SECRET_FOLDER = /(secret|password|credential|\bcred|token|(api|access|private|signing|ssh) ?key)s?$/;
+const SECRET_FOLDER = /(secret|password|credential|\b(cred|pass|pwd)|token|(api|access|private|signing|ssh) ?key)s?$/;
 /** A report of `cloudctl run --rolling`. It is named after a host, which says nothing about its text. */
 const ROLLOUT_REPORT = /\/failed\/[^/]+-[0-9a-f]{4,}$/;
 
@@ -25,6 +28,15 @@ const SECRETS_BY_SHAPE = [
   /(?:^|[\s"'=])(?!mailto:|jdbc:)[\w.-]{1,64}:(?!\\?\/\\?\/)([^\s"]{1,256})@(?!sha256:)/dg,
   // jdbc:oracle:thin:ann/SECRET@db
   /:oracle:\w{1,8}:\w{1,128}\/(\S{1,256})@/dg,
+  // ann/SECRET@db:1521/shop. It needs a port, because actions/checkout@v4 is no secret.
+  /(?:^|[\s"'=])\w{1,128}\/([^\s"]{1,256})@(?:\/\/)?[\w.-]{1,256}:\d{1,5}\b/dg,
+  // https://maps.example.org/?key=SECRET
+  /[?&]key=([^&\s"]+)/dg,
+  // <password>SECRET</password>
+  /<[\w:-]{0,64}(?:password|secret|token)>([^<]+)/dgi,
+  // mysql --password SECRET
+  /--[\w-]{0,64}(?:password|secret|token) (?!-)("[^"]*"?|'[^']*'?|\S+)/dg,
+  /\bBearer ([\w.~+/=-]{8,})/dg,
   /-----BEGIN [A-Z ]{0,20}PRIVATE KEY[A-Z ]{0,8}-----\s*([^]*?)(?:\r?\n?-----END|$)/dg,
 ];
 
@@ -66,8 +78,9 @@ function wordsOf(name) {
 }
 
 function suggestsSecret(words) {
-  if (HARMLESS_ENDING.test(words)) return false;
-  return [SECRET_PART, SECRET_WORD, KIND_OF_KEY, SECRET_ENDING].some((pattern) => pattern.test(words));
+  const name = words.replace(VARIANT, "");
+  if (HARMLESS_ENDING.test(name)) return false;
+  return [SECRET_PART, SECRET_WORD, KIND_OF_KEY, SSH_KEY_FILE, SECRET_ENDING].some((pattern) => pattern.test(name));
 }
 
 /** White space around a password is a common mistake, so it stays visible. */
