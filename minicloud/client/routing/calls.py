@@ -57,7 +57,9 @@ class Call:
 
     def has_changed_nothing(self, refusal: NodeResponse) -> bool:
         """Return whether it is certain that no attempt has taken effect, not even in part."""
-        return self.unknown is None and not is_partly_done(problem(refusal))
+        found = problem(refusal)
+        has_begun_import = "written" in found.document  # Its first batch may not be counted yet.
+        return self.unknown is None and not is_partly_done(found) and not has_begun_import
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""

@@ -144,6 +144,15 @@ def test_a_write_that_is_refused_midway_is_not_repeated(network: Network, folder
     assert tokens_sent(network) == ["old"]
 
 
+def test_an_import_that_is_refused_during_its_first_batch_is_not_repeated(network: Network, folder: Path) -> None:
+    kv = connect(network)
+    network.serve("a:443", problem(401, "unauthorized", written=0))
+    (folder / "token").write_text("new")
+    with pytest.raises(Unauthorized):
+        network.result(kv.import_lines(b'{"key":"k","value":"v"}\n'))
+    assert tokens_sent(network) == ["old"]
+
+
 # The CA
 
 

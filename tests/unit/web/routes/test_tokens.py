@@ -287,6 +287,17 @@ def test_a_revocation_ends_all_open_requests_before_they_see_a_later_write(world
     revoke(world, "other")
 
 
+def test_an_import_that_is_revoked_during_its_first_batch_shows_that_it_has_begun(world):
+    app = new_token(world, "app")
+    revoking, importing = world.connect("leader"), world.connect("leader")
+    lines = b'{"key":"import","value":"x"}\n' * MAX_IMPORTED_KEYS
+    revoking.request("DELETE", "/tokens/app", BEARER)
+    importing.send(encode_request("POST", "/kv", app | NDJSON | {"Content-Length": str(len(lines) + 50)}, lines))
+    settle(world.cluster)
+    refusal = importing.response()
+    assert (refusal.problem, refusal.json.get("written")) == ("unauthorized", 0)
+
+
 @pytest.mark.parametrize(
     ("method", "target", "body", "status"),
     [
