@@ -158,7 +158,7 @@ class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[mis
         if output := session.take_output():
             self._writer.write(output)
         if session.error is not None:
-            self.transport.loseConnection()
+            self._close_tcp()
 
     def loseConnection(self) -> None:
         """Send what was written, then a close_notify, and close."""
@@ -169,13 +169,21 @@ class TlsConnection(Protocol, _TcpMethods, _ReadingMethods):  # type: ignore[mis
         if not self._held:
             self._close(session)
         elif self._has_input_ended or not self._lingers:
-            self.transport.loseConnection()  # without a close_notify, because output is missing
+            self._close_tcp()  # without a close_notify, because output is missing
 
     def _close(self, session: TlsSession) -> None:
         session.close()
         self._flush(session)
         if self._has_input_ended or not (self._lingers and session.is_established):
-            self.transport.loseConnection()
+            self._close_tcp()
+
+    def _close_tcp(self) -> None:
+        """Stop the producer first. TCP would resume a paused one instead of closing."""
+        producer = self._producer
+        if producer is not None:
+            self.unregisterProducer()
+            producer.stopProducing()
+        self.transport.loseConnection()
 
     def abortConnection(self) -> None:
         """Reset the connection. A close_notify would tell the other side that it has everything."""

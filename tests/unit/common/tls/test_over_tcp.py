@@ -141,3 +141,25 @@ async def test_closing_sends_the_backlog_first(tmp_path: Path, closes_tcp_too: b
         await until(lambda: ends["dialler"].end and ends["acceptor"].end, "both ends are closed")
         assert len(ends["dialler"].received) == sent_bytes
         assert ends["dialler"].end.check(ConnectionDone)
+
+
+@pytest.mark.parametrize("cause", ["a close_notify", "a damaged record"])
+@pytest_twisted.ensureDeferred
+async def test_a_paused_producer_does_not_keep_an_ended_connection_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cause: str
+) -> None:
+    monkeypatch.setattr("minicloud.common.tls.connection.plain_socket", lambda transport: None)  # as for an upload
+    async with connection_in(tmp_path) as ends:
+        sender, receiver = ends["dialler"], ends["acceptor"]
+        tcp = sender.transport.transport
+        receiver.transport.pauseProducing()
+        producer, _ = write_until_paused(sender)
+        sender.transport.write(bytes(2_000_000))
+        if cause == "a close_notify":
+            receiver.transport.loseConnection()
+        else:
+            receiver.transport.transport.write(b"\x17\x03\x03\x00\x20" + bytes(32))
+        await until(lambda: tcp.disconnecting, "the sender notices it")
+        receiver.transport.resumeProducing()
+        await until(lambda: sender.end, "the sender closes")
+        producer.stopProducing.assert_called_once()
