@@ -236,7 +236,9 @@ def test_a_folder_instead_of_a_key_gets_a_command_that_works(cloudctl, world, ar
     (command,) = re.findall(r"^Hint: .* run 'cloudctl (.*)'\.$", done.err, re.MULTILINE)
     flags = ["--dry-run"] if command.startswith(("undo", "delete")) else []
     assert b"app/db" in cloudctl(*command.split(), *flags).out
-    assert "Hint" not in cloudctl(*arguments.replace("app", "ap").format(at).split()).err
+    without_folder = cloudctl(*arguments.replace("app", "ap").format(at).split()).err
+    general_hints = ["'cloudctl history KEY' shows when it had a value"] if arguments == "get app --at {}" else []
+    assert re.findall(r"Hint: ([^.]*)", without_folder) == general_hints
 
 
 @pytest.mark.thorough
