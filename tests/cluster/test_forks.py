@@ -197,7 +197,7 @@ def child():
     assert next(events).key == "app/k"
 
 # This is what a thread holds for a moment when it begins to wait for an event.
-with events._events._fetched.calling(woken.set), woken._cond:
+with events._events._fetch_ended.calling(woken.set), woken._cond:
     in_child(child)
 """)
 
