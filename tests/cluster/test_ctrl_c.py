@@ -51,7 +51,6 @@ def script(node: Node, folder: Path, line: str) -> Person:
     ("line", "shown"),
     [
         pytest.param("watch k --initial", b"runs", id="a command"),
-        pytest.param("undo k", b"[y/N]", id="a question"),
         pytest.param(f"watch k --initial -- {JOB}", b"runs", id="the program of watch"),
         pytest.param(f"lock job -- {JOB_AT_TERMINAL}", b"runs", id="a job with the terminal"),
         pytest.param(f"lock job -- {JOB} < /dev/null", b"runs", id="a job without it"),
@@ -65,6 +64,13 @@ def test_ctrl_c_stops_the_script(node: Node, tmp_path: Path, line: str, shown: b
     person.wait_for(shown, then=CTRL_C)
     assert person.status() == -signal.SIGINT
     assert node.ask("GET", "/kv/job").status == 404, "the lock is released first"
+
+
+def test_ctrl_c_at_a_question_stops_the_script(node: Node, tmp_path: Path) -> None:
+    person = script(node, tmp_path, f"{CLOUDCTL} undo k")
+    person.interrupt_question(b"[y/N]")
+    assert person.status() == -signal.SIGINT
+    assert node.succeed("GET", "/kv/k").body == b"runs"
 
 
 @pytest.mark.parametrize("first", ["get k -s {silent} --timeout 5m", "watch k -s {silent} --timeout 5m"])
@@ -83,7 +89,8 @@ def test_ctrl_c_skips_the_rest_of_a_file_of_commands(node: Node, tmp_path: Path,
 def test_ctrl_c_reaches_a_step_in_another_process_group(node: Node, tmp_path: Path) -> None:
     """The terminal does not send it there."""
     step = "trap 'echo cleans up; exit' INT; echo runs; while :; do sleep 0.1; done"
-    job = f"import subprocess; subprocess.run(['stty', 'echo']); subprocess.Popen(['sh', '-c', {step!r}], process_group=0).wait()"
+    # With a timeout, wait() polls, so it cannot miss the signal.
+    job = f"import subprocess; subprocess.run(['stty', 'echo']); subprocess.Popen(['sh', '-c', {step!r}], process_group=0).wait(600)"
     person = script(node, tmp_path, f"{CLOUDCTL} lock job --grace 1h -- {shlex.join([sys.executable, '-c', job])}")
     person.wait_for(b"runs\r\n", then=CTRL_C)
     person.wait_for(b"cleans up\r\n", then=b"")

@@ -22,12 +22,17 @@ pytestmark = [
 needs_signals = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signal that asks a process to end")
 
 JOB = """
-import os, signal, socket, subprocess, sys
+import os, select, signal, socket, subprocess, sys
 
 port, role = sys.argv[1:]
 
 def start(role, **options):
     return subprocess.Popen([sys.executable, __file__, port, role], **options)
+
+def next_word():
+    while not select.select([test], [], [], 0.05)[0]:  # One long wait could miss a signal.
+        pass
+    return test.recv(1)
 
 if sys.platform == "win32":
     own_group = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
@@ -47,7 +52,7 @@ else:
     signal.signal(signal.SIGTERM, lambda *_: test.sendall(b"T"))
 test = socket.create_connection(("127.0.0.1", int(port)))
 test.sendall(role[0].encode())
-while test.recv(1) == b"?":
+while next_word() == b"?":
     test.sendall(b"!")
 """
 """The first process has a child, a step with its own group as under ``timeout``, and a daemon whose parent has ended.

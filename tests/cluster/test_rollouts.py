@@ -13,7 +13,7 @@ import pytest
 
 from minicloud import Client
 from tests.support.cluster import Node, nodes_in, wait_for
-from tests.support.person import CTRL_C, Person
+from tests.support.person import CTRL_C, HANDLES_CTRL_C, Person
 from tests.support.ports import free_ports
 from tests.support.processes import START_LIMIT_S
 from tests.support.recording_program import STATUS_OF_FAILED_START
@@ -210,7 +210,7 @@ def test_ctrl_c_is_no_failure_even_if_the_program_handles_it(node: Node, kv: Cli
     first = passed(start("one", *HARDLY_WATCHED))
     kill(first)
     kv.put("shop/host", "db2")
-    program = python("input('name? ')\ntry: print('waits'); input()\nexcept KeyboardInterrupt: sys.exit(9)")
+    program = python(HANDLES_CTRL_C)
     options = ("-s", f"{node.host}:{node.http_port}", "--rollback", "1h", "--cache", str(first.folder / "cache"))
     person = Person("run", "shop/", *options, "--", *program)
     person.wait_for(b"name? ", then=b"Ann\n")
@@ -225,7 +225,8 @@ def finish(*_reason):
     os._exit(0)
 signal.signal(signal.SIGTERM, finish)
 child = subprocess.Popen(sys.argv[1:])
-time.sleep(600)
+for _ in range(12_000):  # One long sleep could miss the signal.
+    time.sleep(0.05)
 """
 
 

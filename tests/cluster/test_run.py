@@ -14,7 +14,7 @@ import pytest
 from minicloud import Client
 from minicloud.cli.settings.variables import MAX_VARIABLE_BYTES, MAX_WINDOWS_CHARACTERS
 from tests.support.cluster import Node, nodes_in
-from tests.support.person import CTRL_C, Person
+from tests.support.person import CTRL_C, HANDLES_CTRL_C, Person
 from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, environment, run
 from tests.support.recording_program import STATUS_AFTER_SIGTERM
 from tests.support.services import service_in
@@ -110,9 +110,7 @@ def test_the_program_takes_the_place_of_cloudctl(kv: Client, server: str) -> Non
 @posix
 @in_both_modes
 def test_the_program_has_the_terminal(kv: Client, server: str, mode) -> None:
-    program = python(
-        "print('got', input('name? '))\ntry: print('waits'); input()\nexcept KeyboardInterrupt: sys.exit(9)"
-    )
+    program = python(HANDLES_CTRL_C)
     person = Person("-s", server, "run", "shop/", *mode, "--", *program)
     person.wait_for(b"name? ", then=b"Ann\n")
     person.wait_for(b"got Ann", b"waits", then=CTRL_C)
