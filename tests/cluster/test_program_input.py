@@ -91,6 +91,9 @@ def test_overrides_come_last_and_may_be_empty(cloudctl: Cloudctl) -> None:
     for place in ("europe", "berlin"):
         cloudctl("put", f"{place}/host", place)
         assert cloudctl(*command).stdout == place
+    for place in ("europe", "berlin"):
+        cloudctl("delete", f"{place}/host")
+    assert cloudctl(*command).stdout == "db1"
 
 
 @windows
