@@ -16,6 +16,7 @@ RELEASES = {
     "0.4": "1fda8523",
     "0.5": "9210038a",
     "0.6": "c7ae63ae",
+    "0.7": "683d0d72",
 }
 """The commit of each release."""
 

@@ -22,18 +22,17 @@ from tests.support.with_token import with_token
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
 
-RULES = {
-    "format-8": {"": 10, "log/run/": 2, "snapshot/run/": 2},
-    "0.6": {
-        "": 10,
-        "log/few/": 2,
-        "log/off/": 0,
-        "log/secret/": 1000,
-        "snapshot/few/": 2,
-        "snapshot/off/": 0,
-        "snapshot/secret/": 1000,
-    },
+RECORDED_RULES = {
+    "": 10,
+    "log/few/": 2,
+    "log/off/": 0,
+    "log/secret/": 1000,
+    "snapshot/few/": 2,
+    "snapshot/off/": 0,
+    "snapshot/secret/": 1000,
 }
+
+RULES = {"format-8": {"": 10, "log/run/": 2, "snapshot/run/": 2}, "0.6": RECORDED_RULES, "0.7": RECORDED_RULES}
 """How many versions each prefix keeps, in the recordings that have a full backup."""
 
 
