@@ -102,9 +102,10 @@ need_pip() {
   once "${1%%[ =]*}" python -m pip install "$1"
 }
 
-# The programs that tests in many folders run: shells for completion, HTTP clients, and what checks the example configs.
+# The programs that tests in many folders run: shells for completion, HTTP clients, age for encrypted backups,
+# and the tools that check the example configs.
 need_programs() {
-  need_debian git curl wget openssl zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
+  need_debian age git curl wget openssl zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
   need_unpacked promtool=prometheus nginx
 }
 
