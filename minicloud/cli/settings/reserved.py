@@ -43,6 +43,8 @@ _EFFECTS = {
     pattern: effect for effect, lines in _PATTERNS_BY_EFFECT.items() for line in lines for pattern in line.split()
 }
 
+_LONGEST_PATTERN = max(map(len, _EFFECTS))
+
 
 def effect_of(name: str) -> str:
     """Return what a variable decides, such as "which code runs". Empty for an ordinary one.
@@ -50,5 +52,6 @@ def effect_of(name: str) -> str:
     Case does not count, as on Windows.
     """
     name = name.upper()
-    patterns = [name, *(f"{name[:length]}*" for length in range(1, len(name) + 1))]
+    beginning = name[:_LONGEST_PATTERN]
+    patterns = [name, *(f"{beginning[:length]}*" for length in range(1, len(beginning) + 1))]
     return next((_EFFECTS[pattern] for pattern in patterns if pattern in _EFFECTS), "")
