@@ -23,7 +23,7 @@ from minicloud.raft.messages import InstallSnapshot, InstallSnapshotReply
 from minicloud.raft.progress import Mode
 from minicloud.raft.ready import ReceivedChunk
 from minicloud.raft.role import Role
-from minicloud.storage.errors import BadSnapshot, Damaged, DiskFull
+from minicloud.storage.errors import BadSnapshot, Damaged, DiskUnavailable
 from minicloud.storage.new_snapshots import IncomingSnapshot
 from minicloud.storage.snapshots import SnapshotSource
 from minicloud.storage.storage import Storage
@@ -99,7 +99,7 @@ class SnapshotSender:
         self._drop(peer)
         try:
             source = self._storage.open_snapshot()
-        except DiskFull:  # also raised when too many files are open
+        except DiskUnavailable:  # also raised when too many files are open
             source = None
         if source is None:
             self._tell(self._raft.snapshot_failed, peer)
@@ -256,7 +256,7 @@ class SnapshotReceiver:
         message = chunk.message
         try:
             next_offset = self._store(chunk)
-        except (BadSnapshot, DiskFull, ValueError) as error:
+        except (BadSnapshot, DiskUnavailable, ValueError) as error:
             _log.warn("gave up receiving a snapshot from node {sender}: {error}", sender=chunk.sender, error=error)
             self.stop()
             next_offset = 0

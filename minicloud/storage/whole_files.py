@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from minicloud.storage.errors import OUT_OF_FILES_ERRNOS, DiskFull, FolderUnreachable, is_disk_full
+from minicloud.storage.errors import OUT_OF_FILES_ERRNOS, DiskFull, DiskUnavailable, FolderUnreachable, is_disk_full
 from minicloud.storage.files import Files
 
 TEMPORARY_SUFFIX = ".tmp"
@@ -52,7 +52,7 @@ def prepare(files: Files, path: str, data: bytes) -> None:
     """Write a file under its temporary name and sync it; :func:`publish` gives it its final name.
 
     Raises:
-        DiskFull: there is not enough room; the temporary file is removed.
+        DiskUnavailable: there is not enough room; the temporary file is removed.
         OSError: a system call failed.
     """
     temporary = path + TEMPORARY_SUFFIX
@@ -62,7 +62,7 @@ def prepare(files: Files, path: str, data: bytes) -> None:
         with room_for(files, path):
             file.write(data)
         file.sync()
-    except DiskFull:
+    except DiskUnavailable:
         file.close()
         discard(files, temporary)
         raise
@@ -82,7 +82,7 @@ def replace_whole(files: Files, path: str, data: bytes, *, insist: bool = True) 
     A caller that tries again later does not ``insist``, see ``Files.rename``.
 
     Raises:
-        DiskFull: there is not enough room, or another program has the file open; the file is unchanged.
+        DiskUnavailable: there is not enough room, or another program has the file open; the file is unchanged.
         OSError: a system call failed; the file has either its old or its new content.
     """
     prepare(files, path, data)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.node.driver import Driver
 from minicloud.raft.entries import HardState
 from minicloud.storage import folder, hard_state, log, log_reader, segment, whole_files
-from minicloud.storage.errors import Damaged, DiskFull
+from minicloud.storage.errors import Damaged, DiskUnavailable
 from minicloud.storage.log import Log
 from minicloud.storage.storage import Storage
 from tests.sim.planted.patcher import Patcher, bug
@@ -83,7 +84,7 @@ def full_disk_is_ignored(patcher: Patcher) -> None:
     def append(driver, ready):
         try:
             original(driver, ready)
-        except DiskFull:
+        except DiskUnavailable:
             driver.storage.sync()
 
     patcher.set(Driver, "_append", append)
@@ -91,7 +92,7 @@ def full_disk_is_ignored(patcher: Patcher) -> None:
 
 @bug("A node whose disk was full never tries again.")
 def full_disk_never_recovers(patcher: Patcher) -> None:
-    patcher.set(Driver, "_try_again", lambda driver: None)
+    patcher.set(DiskTrouble, "_try_again", lambda trouble: None)
 
 
 @bug("After a restart, data that was never synced counts as synced.")

@@ -190,7 +190,7 @@ def test_a_node_that_pauses_before_it_installs_a_snapshot_catches_up(is_checked_
         block(world, "n3")
         driver.wake()
         if is_checked_first:
-            driver.check_folder()
+            driver.disk_trouble.check_folder()
 
     world = cluster()
     process = world.process("n3")

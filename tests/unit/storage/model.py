@@ -8,7 +8,7 @@ from copy import copy
 from attrs import define, evolve, field, frozen
 
 from minicloud.raft.entries import Entry, HardState, SnapshotMeta
-from minicloud.storage.errors import DiskFull
+from minicloud.storage.errors import DiskUnavailable
 from minicloud.storage.storage import Storage
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import oldest_index, open_storage, receive, snapshot_bytes, take_snapshot
@@ -131,7 +131,7 @@ class Pair:
         self.allowed = before.possible() + self.model.possible()
         try:
             call()
-        except DiskFull:
+        except DiskUnavailable:
             self.model = before
             self.allowed = before.possible()
             raise
@@ -157,7 +157,7 @@ class Pair:
         incoming = receive(self.storage, snapshot, snapshot_bytes(snapshot), chunk_bytes=100)
         try:
             self._do(lambda: self.storage.install_snapshot(incoming), "adopt_snapshot", snapshot)
-        except DiskFull:
+        except DiskUnavailable:
             incoming.abort()
             raise
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from minicloud.raft.entries import HardState
-from minicloud.storage.errors import DiskFull, StorageFailed
+from minicloud.storage.errors import DiskUnavailable, StorageFailed
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import CLUSTER_ID, crash_before, entry, log_size, meta, oldest_index, run_until_crash
 from tests.unit.storage.model import Pair
@@ -37,7 +37,7 @@ class StorageMachine(RuleBasedStateMachine):
             crash_before(files, crash_at[0])
         try:
             crashed = run_until_crash(call)
-        except DiskFull:
+        except DiskUnavailable:
             crashed = self.pair.storage is None
         except StorageFailed:
             crashed = True

@@ -1,0 +1,152 @@
+"""Decides what trouble with the disk does to the node: it pauses, halts or exits.
+
+In each case, the node acknowledges nothing more while the trouble lasts.
+
+=============================  ==================  ===============================================
+trouble                        the node            why
+=============================  ==================  ===============================================
+the disk is full, or the       pauses and retries  nothing was changed, and the trouble may pass
+files are unreachable
+a file is gone or replaced     halts for good      a restart would lack the file, so the node's
+                                                   memory may be the last copy of the data
+a write or a sync has failed   exits               nobody knows what is on the disk
+=============================  ==================  ===============================================
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Protocol
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.logger import Logger
+
+from minicloud.node.conditions import Conditions, NodeCondition
+from minicloud.storage.errors import DiskUnavailable, FolderUnreachable, StorageError
+from minicloud.storage.storage import Storage
+
+DISK_RETRY_S = 1.0
+"""How often a paused node tries its disk again."""
+
+_PAUSES = (NodeCondition.DISK_FULL, NodeCondition.FOLDER_UNREACHABLE)
+"""The conditions of a paused node. At most one of them holds."""
+
+_log = Logger()
+
+
+class DiskUser(Protocol):
+    """What :class:`DiskTrouble` needs of the driver. See ``Driver`` for the methods."""
+
+    is_running: bool
+    storage: Storage
+    conditions: Conditions
+
+    def pause(self, *, is_folder_unreachable: bool) -> None:
+        """Stop draining, and step down if leading."""
+
+    def halt_for_lost_data(self, problem: str) -> None:
+        """Stop using the disk for good."""
+
+    def wake(self) -> None:
+        """Schedule a drain."""
+
+
+class DiskTrouble:
+    """Pauses, resumes and halts the driver, depending on the state of its disk."""
+
+    def __init__(
+        self,
+        driver: DiskUser,
+        reactor: IReactorTime,
+        guard: Callable[[Callable[[], None]], None],
+        drain: Callable[[], None],
+    ) -> None:
+        """``drain`` repeats the work that failed. It calls :meth:`pause` if that fails again."""
+        self._driver = driver
+        self._conditions = driver.conditions
+        self._reactor = reactor
+        self._guard = guard
+        self._drain = drain
+        self._retry: IDelayedCall | None = None
+        """The next attempt to use the disk; None unless the node is paused."""
+
+    # Pausing and retrying
+
+    def pause(self, error: DiskUnavailable) -> None:
+        """Pause the node, and try the disk again later."""
+        is_unreachable = isinstance(error, FolderUnreachable)
+        if is_unreachable:
+            problem = f"This node cannot reach its data folder ({error}). It has paused, and will continue when it can."
+            self._report(NodeCondition.FOLDER_UNREACHABLE, problem)
+        else:
+            problem = f"The disk of this node is full ({error}). The node will continue when there is space."
+            self._report(NodeCondition.DISK_FULL, problem)
+        self._driver.pause(is_folder_unreachable=is_unreachable)
+        self._retry = self._reactor.callLater(DISK_RETRY_S, self._try_again)
+
+    def _report(self, condition: NodeCondition, problem: str) -> None:
+        """Make ``condition`` the only reason for the pause, and log it if it is new."""
+        if not self._conditions.problem(condition):
+            for each in _PAUSES:
+                self._conditions.set(each, problem if each is condition else "")
+            _log.error("{problem}", problem=problem)
+
+    def _try_again(self) -> None:
+        """Check the files, and then repeat the drain. Either step may pause the node again."""
+        self._retry = None
+        self.check_folder()
+        if self._retry is None:
+            self._drain()
+        if self._retry is None and self._driver.is_running and not self._conditions.unusable_folder_reason:
+            self._resume()
+
+    def _resume(self) -> None:
+        if self._conditions.problem(NodeCondition.DISK_FULL):
+            _log.info("there is space on the disk again")
+        else:
+            _log.info("the data folder can be reached again")
+        for condition in _PAUSES:
+            self._conditions.set(condition, "")
+        self._driver.wake()
+
+    def stop(self) -> None:
+        """Cancel the next attempt to use the disk."""
+        if self._retry is not None and self._retry.active():
+            self._retry.cancel()
+        self._retry = None
+
+    # Halting
+
+    def check_folder(self) -> None:
+        """Halt the node if a file of its data folder is lost. Pause it if the files cannot be checked."""
+        try:
+            self._halt_if_data_is_lost()
+        except FolderUnreachable as error:
+            if self._retry is None and not self._conditions.unusable_folder_reason:
+                self._guard(partial(self.pause, error))
+
+    def halt_if_caused_by_lost_data(self, error: Exception) -> bool:
+        """Halt the node if a lost file explains ``error``, and return whether one does.
+
+        If so, the process must not exit, because its memory may be the last copy of the data.
+        """
+        if not (self._driver.is_running and isinstance(error, StorageError)):
+            return False
+        with suppress(FolderUnreachable):
+            self._halt_if_data_is_lost()
+        return bool(self._conditions.problem(NodeCondition.DATA_LOST))
+
+    def _halt_if_data_is_lost(self) -> None:
+        """Halt the node if a file is gone or replaced. Raises FolderUnreachable."""
+        if not self._driver.is_running or self._conditions.problem(NodeCondition.DATA_LOST):
+            return
+        if path := self._driver.storage.lost_file():
+            problem = (
+                f"The data of this node is lost: {path} was deleted, moved or replaced. "
+                "It serves only reads with ?stale. If a majority has lost its data, "
+                "first save the keys from memory: cloudctl backup --stale FILE. Then restart this node."
+            )
+            _log.error("{problem}", problem=problem)
+            self._driver.halt_for_lost_data(problem)
