@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 import re
 import shlex
+from configparser import ConfigParser
 from itertools import pairwise
 from typing import Any
 
 import pytest
 import yaml
 from attrs import frozen
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 from minicloud.config import load_settings
 from minicloud.node.node import HANDOVER_TIMEOUT_S
@@ -65,6 +68,18 @@ def settings(node: str) -> Any:
 def seconds(duration: str) -> float:
     """Parse a duration such as 5s. The files have no other unit."""
     return float(duration.removesuffix("s"))
+
+
+def test_the_image_pins_each_dependency_to_a_version_that_the_package_allows() -> None:
+    (path,) = re.findall(r"pip .* install .*--constraint (\S+)", DOCKERFILE)
+    lines = (TOP / path).read_text(encoding="utf-8").splitlines()
+    pins = dict(line.split("==") for line in lines if not line.startswith("#"))
+    setup = ConfigParser()
+    setup.read(TOP / "setup.cfg", encoding="utf-8")
+    for line in setup["options"]["install_requires"].strip().splitlines():
+        requirement = Requirement(line)
+        if requirement.marker is None or requirement.marker.evaluate({"sys_platform": "linux"}):
+            assert pins[canonicalize_name(requirement.name)] in requirement.specifier, line
 
 
 def test_the_image_has_its_own_user_who_owns_the_data() -> None:
