@@ -109,6 +109,14 @@ need_programs() {
   need_unpacked promtool=prometheus nginx
 }
 
+# ESLint and tsc. Debian's Node.js is too old for them, so conda-forge's comes first on the PATH.
+need_script_linters() {
+  need_debian git
+  need_conda nodejs nodejs=24.16.0
+  PATH="$WORK/nodejs/bin:$PATH"
+  npm ci --prefix .ci/javascript || fail "could not install ESLint and tsc"
+}
+
 need_browser() {
   [ -n "${MINICLOUD_BROWSER:-}" ] || need_debian "$1"
   export MINICLOUD_BROWSER=${MINICLOUD_BROWSER:-$1}

@@ -10,7 +10,8 @@ from importlib.metadata import packages_distributions
 
 import pytest
 
-from tests import lint
+from tests import lint, lint_scripts
+from tests.releases.sources import RELEASES
 from tests.support.processes import TOP, run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(sys.platform != "linux", reason="the script is for Linux")]
@@ -47,13 +48,16 @@ import pytest
 pytestmark = pytest.mark.thorough
 
 def test_slower(): ...
+
+@pytest.mark.fuzz
+def test_fuzzing(): ...
 """
 
 
 @pytest.fixture
 def gate(tmp_path):
     """Return a function that runs a copy of the script on a machine with no tools, and with nothing that could install them."""
-    shutil.copytree(TOP / ".ci", tmp_path / ".ci", ignore=shutil.ignore_patterns("logs"))
+    shutil.copytree(TOP / ".ci", tmp_path / ".ci", ignore=shutil.ignore_patterns("logs", "node_modules"))
     for name in ("setup.cfg", "Dockerfile", "README.md"):
         shutil.copy(TOP / name, tmp_path)
     (tmp_path / "bin").mkdir()
@@ -110,6 +114,31 @@ def test_lint_runs_every_check_and_fails_if_one_does(first, status, monkeypatch,
     assert capsys.readouterr().out.endswith("passed: true last\n")
 
 
+def test_only_scripts_of_release_0_7_are_exempt_from_the_linters():
+    command = ["git", "ls-tree", "-r", "--name-only", RELEASES["0.7"]]
+    released = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=True).stdout.splitlines()
+    still_there = {name for name in released if (TOP / name).exists()}
+    assert set(lint_scripts.exempt_scripts()) <= still_there
+
+
+IN_AN_EXEMPT_SCRIPT = "static/dom.js(3,19): error TS7006: no type.\n  Details.\n"
+IN_A_NEW_SCRIPT = "static/new.js(1,1): error TS2304: Cannot find name 'x'.\n  Details."
+
+
+@pytest.mark.parametrize(
+    ("printed", "failure"),
+    [
+        (IN_AN_EXEMPT_SCRIPT, None),
+        (IN_AN_EXEMPT_SCRIPT + IN_A_NEW_SCRIPT, IN_A_NEW_SCRIPT),
+        ("error TS5023: Unknown compiler option.", "error TS5023: Unknown compiler option."),
+        ("", "tsc ended with status 1"),
+    ],
+)
+def test_a_failure_of_tsc_counts_unless_it_is_in_an_exempt_script(printed, failure, monkeypatch):
+    monkeypatch.setattr(lint_scripts, "run_tool", lambda *command: subprocess.CompletedProcess(command, 1, printed))
+    assert lint_scripts.run_tsc(["static/new.js"]) == failure
+
+
 @pytest.mark.parametrize(
     ("arguments", "chosen"),
     [
@@ -121,6 +150,8 @@ def test_lint_runs_every_check_and_fails_if_one_does(first, status, monkeypatch,
         ("folder/test_mixed.py::test_slow", "slow"),
         ("folder test_thorough.py", "quick slower"),
         ("-k test_slower", "slower"),
+        ("test_thorough.py", "slower"),
+        ("test_thorough.py --fuzz", "slower fuzzing"),
     ],
 )
 def test_a_slow_test_runs_if_it_is_named(arguments, chosen, tmp_path):

@@ -63,6 +63,7 @@ class MemoryAdapter(BaseAdapter):
         pass
 
 
+@pytest.mark.fuzz
 @pytest.mark.parametrize("label", OPERATIONS)
 def test_schemathesis_finds_nothing(make_world, label, node):
     operation = OPERATIONS[label]
