@@ -1,6 +1,20 @@
-"""The parts of ``POST /undo`` and ``POST /apply``. Both are *rewrites*: they bring keys into a wanted state.
+"""The building blocks of ``POST /undo`` and ``POST /apply``.
 
-``options`` has their parameters, ``documents`` their responses, ``shown_plans`` what links a write to
-its dry run, and ``rewriter`` the phases of a request. Only an undo needs ``narrowing``, which takes
-keys out of a plan, and ``obstacles``, which puts into words what it cannot take back.
+Both requests are *rewrites*: they bring a set of keys into a wanted state. They share these
+modules:
+
+- ``options``: the query parameters.
+- ``documents``: the response bodies.
+- ``shown_plans``: the ``plan`` string, which ties a write to the dry run that preceded it.
+- ``rewriter``: the phases of a request.
+
+Only an undo needs ``narrowing``, which removes keys from a plan, and ``obstacles``, which builds
+the messages about keys that the undo cannot take back.
+
+An undo does not change every key that it finds. These terms say why:
+
+- A key is *in use* if it now has a TTL or a lease, or is a lock. No undo changes such a key.
+- A key is *left out* if the undo should change it but must not, for example because somebody else
+  has changed it since. Such a key fails the undo, unless the undo is partial.
+- A key is *skipped* if the undo of a prefix finds it in use. A skipped key does not fail the undo.
 """

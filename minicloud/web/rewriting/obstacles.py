@@ -1,4 +1,4 @@
-"""Puts into words what an undo cannot take back."""
+"""The wording of the errors and remarks about what an undo cannot take back."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from minicloud.web.problems import OBSTACLES
 
 
 def advice(plan: EditPlan) -> str:
-    """Return the last sentences of an error."""
+    """Return the closing sentences of the error. They suggest ``partial`` if that would help."""
     if not plan.edits:
         return "Nothing was changed."
     keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"
@@ -17,7 +17,7 @@ def advice(plan: EditPlan) -> str:
 
 
 def keys_in_the_way(left_out: list[LeftOut]) -> str:
-    """Return the beginning of a 409."""
+    """Return the first sentence of a 409, which names the keys that block the undo."""
     reasons = {**OBSTACLES, "unknown": "has an unknown history"}
     text = ", ".join(f"{each.key!r} {reasons[each.reason]}" for each in left_out[:KEYS_IN_DETAIL])
     if len(left_out) == 1:
@@ -26,7 +26,7 @@ def keys_in_the_way(left_out: list[LeftOut]) -> str:
 
 
 def what_is_unknown(plan: EditPlan, author: str) -> str:
-    """Return the beginning of a 410."""
+    """Return the start of a 410's message, which says what the history no longer has."""
     if plan.left_out:
         names = ", ".join(repr(each.key) for each in plan.left_out[:KEYS_IN_DETAIL])
         keys = "key" if len(plan.left_out) == 1 else "keys"
@@ -44,7 +44,9 @@ def empty_revisions(plan: EditPlan) -> str:
 
 
 def unchecked_changes(plan: EditPlan, author: str) -> str:
-    """Return the remark for an undo by author that cannot see all changes."""
+    """Return the remark for an undo by author if the history may have lost some of the author's
+    changes.
+    """
     lost = []
     if count := len(plan.unchecked):
         keys = "1 key" if count == 1 else f"{count} keys"

@@ -200,11 +200,11 @@ def test_a_key_that_comes_into_use_is_named_and_the_others_go_back(
 
 
 @pytest.mark.parametrize(
-    ("most_spared", "left_out"),
+    ("max_in_use_keys", "left_out"),
     [(1, {"app/same": "changed"}), (0, {"app/deleted": "unknown", "app/same": "unknown"})],
 )
-def test_a_spared_key_that_ends_is_not_written_unseen(world, damaged, monkeypatch, most_spared, left_out):
-    monkeypatch.setattr(shown_plans, "MAX_SPARED_KEYS", most_spared)
+def test_a_key_in_use_that_ends_is_not_written_unseen(world, damaged, monkeypatch, max_in_use_keys, left_out):
+    monkeypatch.setattr(shown_plans, "MAX_IN_USE_KEYS", max_in_use_keys)
     world.apply(Put("app/same", b"brief", ttl_ms=HOUR_MS))
     plan = undo(world, f"{damaged}&dry_run").json["plan"]
     world.apply(Delete("app/same"))
@@ -213,8 +213,8 @@ def test_a_spared_key_that_ends_is_not_written_unseen(world, damaged, monkeypatc
     assert state(world) == dict.fromkeys({"app/changed", "app/deleted"} - left_out.keys(), b"v")
 
 
-def test_any_number_of_spared_keys_may_stay_as_they_are(world, damaged, monkeypatch):
-    monkeypatch.setattr(shown_plans, "MAX_SPARED_KEYS", 0)
+def test_any_number_of_keys_in_use_may_stay_as_they_are(world, damaged, monkeypatch):
+    monkeypatch.setattr(shown_plans, "MAX_IN_USE_KEYS", 0)
     world.apply(Put("app/same", b"brief", ttl_ms=HOUR_MS))
     plan = undo(world, f"{damaged}&dry_run").json["plan"]
     assert counts(undo(world, f"{damaged}&if_plan={plan}")) == (2, 1)
