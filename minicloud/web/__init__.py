@@ -5,8 +5,9 @@ then lets Klein run the route's function. ``access`` controls access, ``options`
 ``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes,
 with the help of ``field_docs``.
 
-Routes share ``reading`` and ``proposing``, which reach the store, ``idempotency`` for retries, and
-``moments`` for the history. The sub-packages have what several routes share:
+The routes reach the store through ``reading`` and ``proposing``. They use ``idempotency`` to
+recognise retries, and ``moments`` to read the history. The sub-packages hold more code that several
+routes share:
 
 - ``forwarding``: redirects or forwards requests to the leader.
 - ``bodies``: the JSON in requests and responses.

@@ -28,7 +28,7 @@ IDEMPOTENCY_KEY = Header(
 """Each route that calls ``propose`` declares this header."""
 
 _new_fingerprint = blake2b(digest_size=16).copy
-"""Copying a hash is faster than making one."""
+"""Returns a new hash object. Copying an empty one is faster than constructing one."""
 
 _encode_command = msgspec.msgpack.Encoder().encode
 
@@ -49,14 +49,18 @@ def only_once(
 
 
 def was_applied(store: Store, command: RetryableCommand | RenewLease | IdempotentRequest) -> bool:
-    """Return whether a result of :func:`only_once` is a retry, of which the store will only repeat the outcome."""
+    """Return whether the store has applied this result of :func:`only_once` before.
+
+    If so, the request is a retry, and the store will only repeat the earlier outcome.
+    """
     return isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None
 
 
 class NumberedCommands:
     """Like :func:`only_once`, for a request whose commands differ between its attempts.
 
-    A retry is then recognised by its body, and by ``described``: the rest of what the client asks for.
+    The commands cannot identify such a request. So a retry is recognised by its body and by
+    ``described``, which encodes the rest of the request, such as its route and options.
     """
 
     def __init__(self, request: KvRequest, described: bytes) -> None:
@@ -79,8 +83,10 @@ class NumberedCommands:
     def wrap(self, command: RetryableCommand, number: int) -> RetryableCommand | IdempotentRequest:
         """Return the command to propose. The store applies only the first command that it gets with this number.
 
-        The number 0 stands for the whole request, so each attempt gets the outcome of the first. Any other number stands for this very
-        command: if another attempt has used the number for a different one, the outcome is KeyReused.
+        With the number 0, the fingerprint covers only the request, so every attempt gets the
+        outcome of the first attempt. With any other number, the fingerprint also covers the
+        command. If another attempt has used that number for a different command, the outcome is
+        KeyReused.
         """
         if self._key is None:
             return command
@@ -111,7 +117,10 @@ class NumberedCommands:
 
 
 def key_of_part(request: KvRequest, number: int) -> bytes | None:
-    """Return the ``Idempotency-Key`` for a part of a request that may be forwarded as a request of its own."""
+    """Return the ``Idempotency-Key`` for one part of a request, such as a batch of an import.
+
+    Each part needs its own key, because a follower may forward it as a separate request.
+    """
     idempotency_key = request.headers.get(b"idempotency-key")
     if idempotency_key is None or not number:
         return idempotency_key
@@ -127,6 +136,7 @@ def _request_id(request: KvRequest, idempotency_key: bytes, number: int) -> str:
         raise Code.BAD_REQUEST("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
     # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
-    # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
+    # Each application has its own namespace of idempotency keys. Otherwise it could fetch another
+    # application's outcome. The tab is a safe separator, because a client's key cannot contain one.
     owner = "" if request.token is None else f"{request.token.owner_id}\t"
     return owner + text + suffix

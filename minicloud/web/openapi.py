@@ -26,9 +26,11 @@ _PROBLEM = "#/components/responses/Problem"
 
 _TEXT = {"type": "string"}
 _EVENTS = {"description": "Server-sent events."}
-"""It names no type, because some tools apply it to the whole stream, and others to each event."""
+"""The schema of an event stream. It names no type, because some tools would apply the type to the
+whole stream, and others to each event."""
 _BINARY = {"type": "string", "format": "binary"}
-"""OpenAPI 3.1 needs no schema for raw bytes. But without this one, generators leave out the body or the whole operation."""
+"""The schema of raw bytes. OpenAPI 3.1 does not require one, but without it, client generators omit
+the body or the whole operation."""
 
 _ALWAYS = (
     Code.BAD_CONDITION,
@@ -66,7 +68,10 @@ def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
 
 
 def _for_generators(part: Any) -> Any:
-    """Return a part of the document with details that JSON Schema does not need, but generators of clients do."""
+    """Return a part of the document, adapted to generators of client code.
+
+    JSON Schema itself does not need these changes.
+    """
     if isinstance(part, list):
         return [_for_generators(each) for each in part]
     if not isinstance(part, dict):
@@ -79,9 +84,11 @@ def _for_generators(part: Any) -> Any:
     elif "enum" in part and all(isinstance(each, str) for each in part["enum"]):
         part["type"] = "string"
     if isinstance(part.get("pattern"), str):
-        part["pattern"] = part["pattern"].removesuffix(r"(?!\n)")  # only Python needs it, and Go cannot compile it
+        # Only Python needs this suffix, and Go cannot compile it.
+        part["pattern"] = part["pattern"].removesuffix(r"(?!\n)")
         if part.get("default") == "":
-            del part["default"]  # it stands for a missing field, and need not match
+            # The empty default means "not given", and may not match the pattern.
+            del part["default"]
     return part
 
 
@@ -117,7 +124,7 @@ def _structs_in(described: msgspec.inspect.Type) -> Iterator[msgspec.inspect.Str
 
 
 def _complete(schema: dict[str, Any], struct: msgspec.inspect.StructType) -> None:
-    """Add to the schema of a struct what msgspec does not know."""
+    """Add what msgspec omits from a struct's schema: field descriptions and required fields."""
     properties = schema["properties"]
     docs = field_docs(struct.cls)
     for field in struct.fields:

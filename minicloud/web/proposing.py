@@ -67,9 +67,11 @@ def begin_write(site: Site, request: KvRequest[LeaderOptions]) -> Response | Non
 def on_leader(
     function: Callable[[Site, _Request], Coroutine[Any, Any, Response]],
 ) -> Callable[[Site, _Request], Deferred[Response]]:
-    """Make a coroutine the function of a route. If it raises NotLeader, the whole request goes to the leader.
+    """Decorate a route's coroutine so that a NotLeader error sends the whole request to the leader.
 
-    So after its first change, it must raise ``problem.amended(...)`` instead. PUT and DELETE use ``propose``, which is faster.
+    The leader then starts from the beginning. So once the coroutine has changed anything, it must
+    raise ``problem.amended(...)`` instead of NotLeader. PUT and DELETE of a key use ``propose``
+    instead of this decorator, because that is faster.
     """
 
     @wraps(function)
@@ -81,7 +83,10 @@ def on_leader(
 
 
 async def catch_up_as_leader(site: Site, timeout_s: float) -> None:
-    """For a write that reads the store first: return when the store is current. Raises NotLeader if another node leads."""
+    """Wait until the store is current, for a write that must read the store first.
+
+    Raises NotLeader if another node is the leader.
+    """
     if (leader := site.forwarder.other_leader()) is not None:
         raise NotLeader(leader)
     # If this process was just paused, the request may be old and could take back newer writes.

@@ -87,10 +87,12 @@ class Instruments:
     metrics_page: Callable[[str], tuple[str, Callable[[], bytes]]] = lambda accept: ("text/plain", bytes)
     """Takes the ``Accept`` header; returns the content type of ``/metrics`` and a function that builds its body."""
     describe_process: Callable[[RaftStatusDocument], object] = do_nothing
-    """Fills in what the node does not know of its status, such as memory and disk space."""
+    """Fills in the parts of the status that the Node does not know, such as memory use and disk
+    space."""
     debug: Callable[[], DebugDocument] = DebugDocument
     wall_clock: Callable[[], float] = time.time
     """The time shown in the Date header and in events. It is not used for durations."""
     request_id_prefix: str = Factory(lambda: secrets.token_hex(4))
     token_hex: Callable[[int], str] = secrets.token_hex
-    """Returns so many random bytes in hexadecimal, for secrets, tickets and ids. A simulation passes its own, so that a seed replays."""
+    """Returns the given number of random bytes in hexadecimal, for secrets, tickets and ids. A
+    simulation passes its own function, so that a run can be replayed from its seed."""

@@ -49,7 +49,7 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     flags: int | UnsetType = UNSET
     """The number that a client of Consul's API has stored beside the value, unless it is 0."""
     lock: bool | UnsetType = UNSET
-    """Only for a lock. A restore and an import leave it out."""
+    """True if the key is a lock; otherwise absent. A restore and an import skip locks."""
 
 
 def item(node: Node, key: str, record: Record) -> KeyDocument:
@@ -61,7 +61,11 @@ def item(node: Node, key: str, record: Record) -> KeyDocument:
 
 
 def items_of(node: Node, records: Iterable[tuple[str, Record]]) -> list[KeyDocument]:
-    """Like :func:`item` for many keys. Most are permanent and have a value in ASCII, and those take a third of the time here."""
+    """Like :func:`item`, for many keys.
+
+    Most keys are permanent and have an ASCII value. A fast path handles such keys in a third of the
+    time.
+    """
     return [
         KeyDocument(
             key=key,
@@ -165,7 +169,10 @@ def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> by
 
 
 def lease_number(node: Node, lease: int | str) -> int:
-    """Return the id of a lease, given that id or the id of a session."""
+    """Return the numeric id of a lease.
+
+    ``lease`` is either that id or the id of a Consul session.
+    """
     return lease if isinstance(lease, int) else lease_id(node, lease)
 
 

@@ -36,9 +36,9 @@ class _Reachability:
     """The last known state of one member; None means unknown."""
 
     healthy: bool | None = None
-    """Whether the leader is in contact with it."""
+    """Whether the leader is in contact with the member."""
     responds: bool | None = None
-    """Whether it responds over HTTP."""
+    """Whether the member responds over HTTP."""
 
     @property
     def is_down(self) -> bool:
@@ -155,17 +155,18 @@ class ChangeLog:
                 self._add(kind, node_id=member.node_id)
 
 
-# Since when the members that are down have been down.
+# Outages: which members are down, and since when
 
 
 @frozen(order=True)
 class Outage:
-    """A member is down."""
+    """A period in which a member is down."""
 
     since: float
-    """Seconds since the epoch."""
+    """When the outage began, in seconds since the epoch."""
     is_exact: bool
-    """Whether it was seen to be up until then. If not, it may have been down for longer."""
+    """Whether the member was seen to be up until ``since``. If not, it may have been down for
+    longer."""
 
 
 @define
@@ -175,11 +176,14 @@ class _Known:
     at: float
     outage: Outage | None = None
     unknown_s: float = 0.0
-    """For how long nothing newer has been known."""
+    """How long there has been no news of the member, in seconds."""
 
 
 class Outages:
-    """Follows whether the members are up. ``now`` returns a monotonic time in seconds, ``wall_clock`` Unix time."""
+    """Tracks whether the members are up.
+
+    ``now`` returns a monotonic time in seconds, and ``wall_clock`` returns Unix time.
+    """
 
     def __init__(self, now: Callable[[], float], wall_clock: Callable[[], float]) -> None:
         self._now = now
@@ -190,8 +194,10 @@ class Outages:
     def update(self, up: Mapping[str, bool | None], has_leader: bool) -> None:
         """Record which members are up; None means unknown.
 
-        A follower knows nothing about the other followers, so they may come and go unseen, and what it knew is soon forgotten.
-        Without a leader nothing is forgotten: nobody is in contact then, and the last contact is what an operator wants to know.
+        A follower does not hear from the other followers, so they may fail and recover unnoticed.
+        For that reason, a member's state is forgotten after it has been unknown for
+        OUTAGE_MEMORY_S. While there is no leader, nothing is forgotten: no node is in contact with
+        the others then, and an operator wants to know when the last contact was.
         """
         elapsed_s = self._now() - self._updated_at
         self._updated_at = self._now()

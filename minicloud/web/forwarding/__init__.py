@@ -1,7 +1,8 @@
-"""How a request that needs the leader gets there from a follower.
+"""Sends requests that need the leader from a follower to the leader.
 
-- ``forwarder`` decides whether to redirect or to forward it, and limits the forwarded requests.
-- ``relay`` sends one request to the leader, and brings back the response.
-- ``batcher`` sends small writes together, if they meet in one turn.
-- ``batches`` says what such a batch holds. ``web.routes.forwarded`` serves it on the leader.
+- ``forwarder`` decides whether to redirect or to forward a request, and limits the number of
+  forwarded requests.
+- ``relay`` sends one request to the leader, and returns the response.
+- ``batcher`` combines the small writes that arrive in the same reactor turn into one batch.
+- ``batches`` defines the format of a batch. ``web.routes.forwarded`` serves batches on the leader.
 """

@@ -1,4 +1,7 @@
-"""``GET /locks``: who holds each lock, and who waits for it. It shows no ticket, because a ticket can release its lock."""
+"""``GET /locks``: lists who holds each lock, and who waits for it.
+
+The response shows no tickets, because anybody who knows a ticket could release its lock.
+"""
 
 from __future__ import annotations
 
