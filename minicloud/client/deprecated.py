@@ -21,7 +21,7 @@ OLD_NAMES: dict[str, tuple[object, str]] = {
     "Member": (ClusterMember, "ClusterMember"),
     "Members": (ClusterMembers, "ClusterMembers"),
 }
-"""For each name: what it stands for, and what to write instead."""
+"""Maps each old name to the object that it refers to, and to what programs should write instead."""
 
 
 def deferred_client(*arguments: Any, **options: Any) -> Any:
@@ -31,9 +31,10 @@ def deferred_client(*arguments: Any, **options: Any) -> Any:
 
 
 def deferred_client_type() -> type:
-    """Return the class of that client. Its methods return Deferreds, which run without being awaited.
+    """Return the class of the 0.1 client, whose methods return Deferreds that are already running.
 
-    It is defined in a function, because the other clients must work without importing Twisted.
+    The class is defined in a function, because the other clients must work without importing
+    Twisted.
     """
     from twisted.internet.defer import Deferred
 

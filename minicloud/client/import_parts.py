@@ -1,4 +1,4 @@
-"""Splits an import into requests that pass a proxy, and adds up their results."""
+"""Splits an import into requests that are small enough for a proxy, and adds up their results."""
 
 from __future__ import annotations
 
@@ -12,15 +12,20 @@ from minicloud.client.results import ImportResult
 from minicloud.inputs.text import encoding_of
 
 MAX_PART_BYTES = 1_000_000
-"""Size of one request, unless a single line is longer. By default, nginx refuses more than 1 MiB."""
+"""The maximum size of one request, unless a single line is longer. By default, nginx refuses a body
+of more than 1 MiB.
+"""
 
 
 def parts_of(lines: bytes) -> Iterator[bytes]:
-    """Yield at least one part, each of whole lines. Only UTF-8 is split."""
+    """Split an import at line ends, and yield at least one part.
+
+    Text in an encoding other than UTF-8 is not split.
+    """
     if not encoding_of(lines).startswith("utf-8"):
         yield lines
         return
-    # A byte order mark tells the node to look for garbled text, so each part gets it.
+    # A byte order mark makes the node check for garbled text, so repeat the mark in each part.
     mark = BOM_UTF8 if lines.startswith(BOM_UTF8) else b""
     start = len(mark)
     while len(lines) - start > MAX_PART_BYTES:
@@ -35,7 +40,7 @@ def parts_of(lines: bytes) -> Iterator[bytes]:
 
 @define
 class ImportProgress:
-    """What the parts so far have done."""
+    """The combined result of the parts that have been imported so far."""
 
     _lines: int = 0
     _written: int = 0
@@ -59,10 +64,11 @@ class ImportProgress:
         return ImportResult(written=self._written, revision=self._revision, revisions=revisions)
 
     def error_of_whole(self, error: ClientError) -> ClientError:
-        """Return the error of a part as that of the whole import."""
+        """Convert the error of one part into the error of the whole import."""
         if not self._lines:
             return error
-        if isinstance(error, Unavailable) and self._written:  # It would promise that nothing was changed.
+        # Unavailable promises that nothing was changed, but earlier parts have written keys.
+        if isinstance(error, Unavailable) and self._written:
             server = error.attempts[0].server if error.attempts else "the cluster"
             error = OutcomeUnknown(server, f"the import has stopped after {self._written} keys: {error}")
         if isinstance(error, ErrorResponse | LockLost | OutcomeUnknown):

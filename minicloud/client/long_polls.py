@@ -1,6 +1,7 @@
 """Waits for the change of a key in several short requests.
 
-A node that hangs is as silent as one that waits. So a single long request would stay with it to the end.
+A node that hangs is as silent as a node that waits for a change. With a single long request, the
+client would not notice a hung node until the whole wait was over.
 """
 
 from __future__ import annotations
@@ -14,14 +15,15 @@ from minicloud.client.transports.interface import NodeResponse
 from minicloud.common.durations import format_ttl
 
 FIRST_POLL_S = 0.1
-"""How long the first request waits, in seconds. It finds a live node, and the key's revision. From
-then on, no change is missed between two requests."""
+"""How long the first request waits, in seconds. Its purpose is to find a live node and to learn the
+key's revision. Later requests pass that revision, so no change is missed between two requests.
+"""
 
 POLL_S = 5.0
 """How long each further request waits, in seconds. The wait for a lock has the same limit."""
 
 _SHORTEST_S = 0.001
-"""Nodes count in milliseconds."""
+"""The shortest possible wait, in seconds. Nodes measure waits in milliseconds."""
 
 
 async def wait_for_change(
@@ -32,9 +34,10 @@ async def wait_for_change(
     wait_s: float,
     after: int | None,
 ) -> NodeResponse:
-    """Return the response to ``read`` once its key has changed after that revision, or a 304.
+    """Send ``read`` until its key changes after the revision ``after``, and return the response.
 
-    ``send`` takes a request, and the seconds that it may take beyond the usual timeout.
+    If the key does not change within ``wait_s`` seconds, the response is a 304. ``send`` takes a
+    request, and the seconds that it may take beyond the usual timeout.
     """
     until = now() + wait_s
     left_s = wait_s
@@ -51,6 +54,6 @@ async def wait_for_change(
 
 
 def _unchanged_at(response: NodeResponse, otherwise: int | None) -> int | None:
-    """Return the key's revision in a 304, or that of the store if the key does not exist."""
+    """Return the key's revision from a 304, or the store's revision if the key does not exist."""
     text = response.header("ETag").removeprefix("W/").strip('"') or response.header("Minicloud-Revision")
     return int(text) if text.isascii() and text.isdigit() else otherwise

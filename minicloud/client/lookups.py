@@ -8,11 +8,17 @@ from threading import Thread
 from typing import TypeAlias
 
 Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], None]
-"""Begins the lookup of a host name, and calls the function with the addresses or the error."""
+"""A function that starts the lookup of a host name. It later calls its second argument with the
+addresses, or with the error.
+"""
 
 
 def resolve_in_thread(name: str, done: Callable[[list[str] | OSError], None]) -> None:
-    """Look a name up (a Resolver). ``getaddrinfo`` cannot be interrupted, so its thread must not delay the end of a loop or a process."""
+    """Look up a name in a background thread. This is the default Resolver.
+
+    ``getaddrinfo`` cannot be interrupted. So it runs in a daemon thread, which does not delay the
+    shutdown of an event loop or of the process.
+    """
 
     def resolve() -> None:
         try:

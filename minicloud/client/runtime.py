@@ -20,15 +20,20 @@ ID_BYTES = 16
 
 @frozen(eq=False)
 class Runtime:
-    """The defaults are those of a real process. ``TwistedClient`` takes the time and the lookups from its reactor instead."""
+    """The clock, random numbers and resolver of a client. The defaults suit a real process.
+
+    ``TwistedClient`` takes the time and the lookups from its reactor instead.
+    """
 
     now: Callable[[], float] = monotonic
     """Returns a monotonic time in seconds."""
     random: Random = field(factory=SystemRandom)
-    """Makes ids, and varies pauses. The default has no state, so copies of a process get different numbers."""
+    """The source of random ids and of backoff jitter. The default has no state, so forked or cloned
+    processes get different numbers.
+    """
     resolver: Resolver = resolve_in_thread
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
-    """Shared by all clients of the runtime, however short their life."""
+    """All clients of this runtime share these series, so that short-lived clients reuse them, too."""
 
     def new_id(self) -> str:
         """Return a random id, in hexadecimal digits."""

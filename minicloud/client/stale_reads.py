@@ -21,15 +21,15 @@ _log = logging.getLogger("minicloud")
 
 @define
 class StaleReads:
-    """What the stale reads of one client have shown."""
+    """Tracks which servers have given this client stale reads that may be incomplete."""
 
     restarted_servers: set[str] = field(factory=set)
     """The servers that have answered without having heard from a leader."""
     logs: bool = True
-    """Whether to log a warning, once for each such server. ``cloudctl`` words its own."""
+    """Whether to log a warning, once for each such server. ``cloudctl`` prints its own instead."""
 
     def check(self, request: ClientRequest, response: NodeResponse) -> None:
-        """Look at the final response to any request."""
+        """Record the server, and warn, if this is a stale read from a node without leader contact."""
         if response.status >= 400 or not _STALE_FLAG.search(request.target):
             return
         if response.header("Minicloud-Last-Contact-Ms") or response.server in self.restarted_servers:

@@ -1,7 +1,9 @@
-"""Takes a request to a node that can respond to it. Each module begins with the question it answers.
+"""Delivers a request to a node that can respond to it.
 
-A request passes ``router``, perhaps ``hedging`` or ``pings``, then ``redirects`` and ``sender``, which
-consult the other modules. Begin with the example in ``timeouts``, and the table in ``retries``.
+A request goes through ``router``, in some cases ``hedging`` or ``pings``, and then ``redirects``
+and ``sender``. These modules consult the others. To get started, read the example in ``timeouts``
+and the table in ``retries``.
 
-Threads share all this without a lock, so a collection that is iterated is replaced, never changed.
+Threads share the objects of this package without a lock. So a collection that a thread may iterate
+over is always replaced, and never changed in place.
 """

@@ -1,9 +1,10 @@
-"""How does a read pass a silent server, if its timeout is too short to wait for the read timeout?
+"""Hedged reads, for calls whose timeout is too short to wait until a silent server times out.
 
-That server may hang, or the whole cluster may be slow. So its attempt goes on, while the other
-servers get the read, too. The first response counts.
+A silent server may hang, or the whole cluster may be slow. So the attempt at that server continues,
+while the client also sends the read to the other servers. The first response wins.
 
-A write is never hedged. The refusal of one attempt would leave the outcome of the other unknown.
+A write is never hedged: if one attempt were refused, the outcome of the other would still be
+unknown.
 """
 
 from __future__ import annotations
@@ -21,20 +22,24 @@ from minicloud.client.transports.interface import BodyStream, Outcome, Signal, T
 
 @define
 class HedgedRead:
-    """One read at two servers at a time. ``send`` makes an attempt at a server."""
+    """One read that may be in progress at two servers at once. ``send`` makes one attempt."""
 
     _transport: Transport
     _send: Callable[[str], Awaitable[Outcome]]
     _results: list[tuple[str, Outcome | Exception]] = field(factory=list)
-    """With their servers, in the order of arrival. Only the first counts."""
+    """Pairs of a server and its result, in order of arrival. Only the first pair is used."""
     _arrived: Signal = field(factory=Signal)
 
     async def race(self, first: str, others: Sequence[str], head_start_s: float) -> tuple[str, Outcome]:
-        """Return the first server and its outcome, unless another has responded before."""
+        """Send the read to ``first``, and after ``head_start_s`` seconds to ``others``, too.
+
+        Return ``first`` and its outcome, or another server and its response if that arrives
+        earlier.
+        """
         attempt = self._ask_first(first)
         try:
             cancels = [self._transport.start(attempt)]
-        except RuntimeError:  # There are no new threads, as while Python exits.
+        except RuntimeError:  # No thread can be started, for example while Python exits.
             attempt.close()
             return first, await self._send(first)
         try:
@@ -63,7 +68,7 @@ class HedgedRead:
             self._end(server)
 
     async def _ask_others(self, servers: Sequence[str]) -> None:
-        """Their failures do not count, because the first server may still succeed."""
+        """Try the other servers in turn. Ignore their failures: the first server may still succeed."""
         for server in servers:
             if self._is_over():
                 return
@@ -73,7 +78,10 @@ class HedgedRead:
                     await self._offer(server, outcome)
 
     async def _offer(self, server: str, result: Outcome | Exception) -> None:
-        """A thread cannot be cancelled, so its stream may arrive when nobody wants it."""
+        """Record a result. If it is a stream that has lost the race, close it.
+
+        A thread cannot be cancelled, so its stream may arrive after the race is over.
+        """
         self._results.append((server, result))
         self._arrived.notify()
         _, winner = self._results[0]
@@ -81,6 +89,10 @@ class HedgedRead:
             await result.close()
 
     def _end(self, server: str) -> None:
-        """Let no later result count. If there is none yet, closing the client has cancelled the attempts."""
+        """End the race, so that no later result can win.
+
+        If there is no result yet, the attempts were cancelled because the client was closed. The
+        race then ends with ClientClosed.
+        """
         self._results.append((server, ClientClosed()))
         self._arrived.notify()

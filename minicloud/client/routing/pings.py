@@ -1,6 +1,6 @@
-"""Is the server alive, when its silence after a write proves nothing?
+"""Checks with pings that a server is alive, for writes that cannot rely on the read timeout.
 
-Most requests simply leave a server that is silent. These cannot:
+If a server is silent, most requests simply move on to the next server. These writes cannot:
 
 ==================================  ===================  ======================================
 a write that                        would otherwise      so the client pings
@@ -29,12 +29,14 @@ from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.client.transports.interface import Outcome, Signal, Transport
 
 PING = ClientRequest("GET", "/raft/ping", waits=True)
-"""Succeeds if the node and its leader are alive. Before 0.6, a 404 proves at least the former."""
+"""A request that succeeds if the node and its leader are alive. A node before 0.6 responds with
+404, which proves at least that the node itself is alive.
+"""
 
 
 @frozen
 class Pings:
-    """Adds pings to the writes of the table. Other requests pass through."""
+    """Adds pings to the writes in the table above. Other requests are sent without pings."""
 
     _transport: Transport
     _order: ServerOrder
@@ -57,19 +59,24 @@ class Pings:
         send = partial(self._redirects.follow, server, request, min(until, call.limits.deadline))
         if not _needs_further_pings(request):
             return await send()
-        reason_to_leave = partial(self._reason_to_leave, server, call, first)
-        return await _supervised(self._transport, send, reason_to_leave)
+        reason_to_abandon = partial(self._reason_to_abandon, server, call, first)
+        return await _supervised(self._transport, send, reason_to_abandon)
 
     async def _ping(self, server: str, call: Call, until: float = inf) -> Outcome:
         ping = evolve(PING, read_timeout_s=call.limits.ping_s, connect_s=call.request.connect_s)
         return await self._sender.send(server, ping, min(until, call.limits.deadline))
 
-    async def _reason_to_leave(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
-        """Return why a request in progress is better sent again, or None while it may still succeed."""
+    async def _reason_to_abandon(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
+        """Ping the server while a request is in progress there.
+
+        Return a FailedAttempt if the request should be abandoned and sent again, or None if it may
+        still succeed.
+        """
         ping = await self._ping(server, call)
         reason = _change_between(first_ping, ping)
         if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._order.has_others(server):
-            # A node that refuses the ping is alive. If the request cannot be sent again, it has its best chance there.
+            # A node that refuses the ping is at least alive. If it is too late to send the request
+            # again, waiting for this node is the best chance.
             if ping.problem is not None and not call.limits.has_time_to_repeat(call.request, self._transport.now()):
                 return None
             reason = ping.reason
@@ -86,19 +93,26 @@ def needs_ping(request: ClientRequest) -> bool:
 
 
 def _needs_further_pings(request: ClientRequest) -> bool:
-    """Return whether pings go on during such a request. An upload could delay them on a slow link."""
+    """Return whether to keep pinging while the request is in progress.
+
+    A request with a large body gets no further pings: on a slow link, the upload could delay them.
+    """
     return request.can_repeat and request.upload is None and len(request.body or b"") <= PIECE_BYTES
 
 
 def _has_failed(ping: Outcome) -> bool:
-    """Return whether a server has failed a ping. A proxy that passes on only some routes has not."""
+    """Return whether a server has failed a ping.
+
+    A 404 is not a failure, because a proxy may pass on only some routes.
+    """
     return isinstance(ping, FailedAttempt) and (ping.problem is None or ping.problem.status != 404)
 
 
 def _change_between(first: Outcome, later: Outcome) -> str:
-    """Return what has happened between two pings that may have lost a request; empty if nothing has.
+    """Describe an election or a restart between two pings. The result is empty if there was none.
 
-    A machine that loses its power closes no connection. So after its restart, the request is silent although the pings succeed.
+    Either event may have lost the request. For example, a machine that loses power does not close
+    its connections. After it restarts, the pings succeed, but the request never gets a response.
     """
     if isinstance(first, FailedAttempt) or isinstance(later, FailedAttempt):
         return ""
@@ -109,7 +123,8 @@ def _change_between(first: Outcome, later: Outcome) -> str:
 
     if differs("Minicloud-Leader") or differs("Minicloud-Term"):
         return "a leader was elected before the response"
-    if differs("Minicloud-Process") and not differs("Minicloud-Node"):  # A load balancer has several nodes.
+    # Behind a load balancer, the two pings may have reached different nodes. That is no restart.
+    if differs("Minicloud-Process") and not differs("Minicloud-Node"):
         return "the node has restarted before the response"
     return ""
 
@@ -117,21 +132,23 @@ def _change_between(first: Outcome, later: Outcome) -> str:
 async def _supervised(
     transport: Transport,
     send_and_follow: Callable[[Callable[[], bool]], Awaitable[Outcome]],
-    reason_to_leave: Callable[[], Awaitable[FailedAttempt | None]],
+    reason_to_abandon: Callable[[], Awaitable[FailedAttempt | None]],
 ) -> Outcome:
-    """Return the outcome of a request, or the reason to leave it, which is asked for every READ_TIMEOUT_S.
+    """Send a request, and return its outcome, unless ``reason_to_abandon`` first returns a failure.
 
-    A thread cannot be cancelled. So ``send_and_follow`` gets a function that tells whether it was
-    left, and must then send nothing more. If it followed a late redirect, the nodes might have
-    forgotten the Idempotency-Key, and would apply the write again.
+    ``reason_to_abandon`` is called every READ_TIMEOUT_S while the request is in progress.
+
+    A thread cannot be cancelled. So ``send_and_follow`` gets a function that returns whether the
+    request was abandoned, and must send nothing more once it was. If it followed a late redirect,
+    the nodes might have forgotten the Idempotency-Key, and would apply the write again.
     """
-    was_left = False
+    was_abandoned = False
     ended = Signal()
     outcomes: list[Outcome | Exception] = []
 
     async def send() -> None:
         try:
-            outcomes.append(await send_and_follow(lambda: was_left))
+            outcomes.append(await send_and_follow(lambda: was_abandoned))
         except Exception as error:
             outcomes.append(error)
         ended.notify()
@@ -139,10 +156,10 @@ async def _supervised(
     cancel = transport.start(send())
     try:
         while not await transport.wait(ended, lambda: bool(outcomes), READ_TIMEOUT_S):
-            if (failed := await reason_to_leave()) and not outcomes:
+            if (failed := await reason_to_abandon()) and not outcomes:
                 return failed
     finally:
-        was_left = True
+        was_abandoned = True
         cancel()
     if isinstance(outcomes[0], Exception):
         raise outcomes[0]

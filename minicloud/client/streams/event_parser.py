@@ -8,12 +8,12 @@ from attrs import define, field
 
 
 class ServerEvent(NamedTuple):
-    """An event as it has arrived."""
+    """One server-sent event, with its data still unparsed."""
 
     name: str
     data: str
     id: str
-    """The last id of the stream so far."""
+    """The most recent id in the stream, which may belong to an earlier event."""
 
 
 @define
@@ -23,12 +23,14 @@ class EventParser:
     last_id: str = ""
     """The last id received. A node can also send an id without an event, to advance the resume position."""
     comments: dict[str, str] = field(factory=dict)
-    """The comments that the last piece has completed. ``: compacted: why`` appears as ``{"compacted": "why"}``."""
+    """The comments that were completed by the last call of ``feed``. For example, the line
+    ``: compacted: why`` appears as ``{"compacted": "why"}``.
+    """
     has_fields: bool = False
     """Whether any line so far was a field of server-sent events."""
     _rest: bytes = b""
-    """The line whose end has not arrived."""
-    # The event whose end has not arrived:
+    """The incomplete last line."""
+    # The parts of the event that is still incomplete:
     _name: str = ""
     _id: str | None = None
     _data: list[str] = field(factory=list)

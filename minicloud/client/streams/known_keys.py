@@ -1,6 +1,7 @@
 """Turns a repeated listing into the changes that a watch has missed.
 
-A watch with ``initial`` lists its keys again if it cannot resume. Its program gets the differences:
+A watch with ``initial`` lists its keys again if it cannot resume. The program gets only the
+differences between the known keys and the new listing:
 
 ===============  ================  ================
 known            listed again      the program gets
@@ -25,14 +26,18 @@ class KnownKeys:
     """The keys that a watch with ``initial`` has reported."""
 
     _revisions: dict[str, int] = field(factory=dict)
-    """Revisions by key."""
+    """The last reported revision of each key."""
     _cluster_id: str = ""
     _missing: dict[str, int] | None = None
     """The known keys that have not appeared in the new listing yet. None outside a listing."""
     _foreign: set[str] = field(factory=set)
-    """The keys that are known from another cluster. The same revision can stand for another value here."""
+    """The known keys that were reported by a previous cluster. Their revisions cannot be compared,
+    because the same revision may have another value in the new cluster.
+    """
     _was_synced: bool = False
-    """Whether the first listing has ended. Only that one ends with ``synced`` for the program."""
+    """Whether the first listing has ended. The program gets a ``synced`` event only for the first
+    listing.
+    """
     _held: WatchEvent | None = None
     """The latest difference in a repeated listing. It is held back until we know whether it is the last."""
 
@@ -83,7 +88,8 @@ class KnownKeys:
         if not self._was_synced:
             yield event
             return
-        # No second ``synced`` will end this listing. Its last difference must say so instead.
+        # The program gets no ``synced`` event for a repeated listing. Instead, the last difference
+        # gets ``ends_revision``, so hold each difference back until the next one arrives.
         if self._held is not None:
             yield self._held
         self._held = event
