@@ -1,4 +1,4 @@
-"""Consul's KV and lock API, under ``/v1/``: a translation to the node's own commands, reads and watches.
+"""Consul's KV and lock API under ``/v1/``, translated to the node's commands, reads and watches.
 
 ``api`` connects the routes to the checks of ``web``. The routes are in ``keys``, ``sessions``, ``transactions`` and ``agent``.
 They have a Klein app of their own, so ``/openapi.json`` describes only the native routes.

@@ -1,4 +1,4 @@
-"""Keys and responses, as Consul writes them."""
+"""Keys and responses in Consul's format."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ encode = msgspec.json.Encoder().encode
 
 
 class KeyEntry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
-    """A key."""
+    """A key as it appears in Consul's JSON."""
 
     lock_index: int
     key: str
@@ -38,7 +38,7 @@ def entry(node: Node, key: str, record: Record) -> KeyEntry:
 
 
 def session_problem(session: str) -> str | None:
-    """Return why a text cannot be the id of a session, or None."""
+    """Return why a text is not a valid session id, or None if it is valid."""
     if not session:
         return "missing session"
     return None if is_session_id(session) else "failed session lookup: the id of a session is a UUID of 36 characters"
@@ -58,7 +58,7 @@ def answer(value: Any, pretty: bool, header_lines: bytes = NO_STORE) -> Response
 
 
 def read_lines(node: Node, index: int, stale: bool) -> bytes:
-    """Return the header lines of a read. An index of 0 would make clients spin."""
+    """Return the header lines of a read. An index of 0 becomes 1, or clients would busy-loop."""
     return b"X-Consul-Index: %d\r\n%b" % (index or 1, leader_lines(node, stale))
 
 
@@ -74,7 +74,7 @@ def leader_lines(node: Node, stale: bool) -> bytes:
 
 
 class Empty(Response):
-    """A response without a body, and so without a type."""
+    """A response without a body, and therefore without a Content-Type."""
 
     def body_lines(self, request: object) -> bytes:
         """Return the header line with the length."""

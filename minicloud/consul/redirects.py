@@ -1,11 +1,12 @@
-"""What happens to a request whose path has ``//``, ``/./`` or ``/../``.
+"""Handles a request whose path contains ``//``, ``/./`` or ``/../``.
 
-Consul redirects every such request to the path without them, so tools that join a prefix and a key
-carelessly work there. Here, such a path can name a real key, so it counts as it is if it does.
-Otherwise, the tool must not run on without its settings, or believe that it has changed them:
+Consul redirects every such request to the *cleaned* path, without these segments. So a tool that
+carelessly joins ``app/`` and ``/port`` still works with Consul. In minicloud, ``app//port`` can be
+a real key, so the path is taken literally if that key exists. If it does not exist, the tool must
+neither continue without its settings, nor believe that it has changed them:
 
 ===================================== ============================================================
-request                               if the name has nothing
+request                               if the literal path matches no key
 ===================================== ============================================================
 a read                                it is redirected
 a blocking query                      it is redirected if :func:`means_cleaned_path`, or else waits
@@ -28,9 +29,10 @@ _EXPLANATION = b"No key has this name. The header Location has the path without 
 
 
 def cleaned(path: bytes) -> bytes:
-    """Return what follows ``/v1/kv/`` without empty, ``.`` and ``..`` segments: ``/a//b/../c/`` gives ``a/c/``.
+    """Remove empty, ``.`` and ``..`` segments from the part of a path after ``/v1/kv/``.
 
-    As in Consul, a last slash stays, because it is part of a prefix. Unlike there, ``..`` cannot lead out of ``/v1/kv/``.
+    For example, ``/a//b/../c/`` becomes ``a/c/``. As in Consul, a trailing slash stays, because it
+    is part of a prefix. Unlike in Consul, ``..`` cannot lead out of ``/v1/kv/``.
     """
     segments: list[bytes] = []
     for segment in path.split(b"/"):
@@ -46,13 +48,17 @@ def cleaned(path: bytes) -> bytes:
 def needs_cleaning(request: KvRequest) -> bool:
     """Return whether Consul would redirect this request for keys."""
     path = request.rest
-    # Nearly all paths fail this first test, which costs less than cleaning them.
+    # This quick test rules out nearly all paths, and costs less than cleaning them.
     is_suspect = b"//" in path or b"/." in path or path.startswith((b"/", b"."))
     return is_suspect and cleaned(path) != path
 
 
 def means_cleaned_path(store: Store, request: KvRequest, is_prefix: bool) -> bool:
-    """Return whether the name has nothing, and the cleaned one has keys that the token may read."""
+    """Return whether the client probably means the cleaned path.
+
+    That is the case if the literal path matches no key, and the cleaned path matches keys that the
+    token may read.
+    """
     name = _cleaned_name(request)
     if request.token is not None and not request.token.may_read(name):
         return False
@@ -71,7 +77,11 @@ def _has_keys(store: Store, name: str, is_prefix: bool) -> bool:
 
 
 def refusal(request: KvRequest) -> Problem:
-    """Return the error for a write. Many clients would follow its redirect with a GET, and take that for success."""
+    """Return the error for a write that probably means the cleaned path.
+
+    A write is not redirected, because many clients would follow the redirect with a GET, and take
+    its 200 for a successful write.
+    """
     return Code.BAD_REQUEST(
         f"Nothing was changed: {request.key!r} names no key, but {_cleaned_name(request)!r} does. "
         "Take the doubled slash, /./ or /../ out of the path."
@@ -79,7 +89,7 @@ def refusal(request: KvRequest) -> Problem:
 
 
 def to_cleaned_path(request: KvRequest) -> Response:
-    """Return the redirect. It must not be cached, because somebody may yet create the key."""
+    """Return the redirect. It must not be cached, because the literal key may be created later."""
     location = _KEYS_PATH + cleaned(request.rest)
     if query := request.query_with_token or request.query:
         location += b"?" + query
