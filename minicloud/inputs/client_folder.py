@@ -15,7 +15,7 @@ TOKEN_FILE = "token"
 CA_FILE = "ca.pem"
 
 MAX_FILE_BYTES = 1024 * 1024
-"""Limit on each file. That is four times a system's list of CAs."""
+"""The maximum size of each file. It is four times the size of a typical system CA bundle."""
 
 
 @frozen
@@ -23,20 +23,22 @@ class ClientFolder:
     """What a client needs to reach a cluster."""
 
     path: str
-    """Absolute."""
+    """The absolute path of the folder."""
     servers: str
-    """URLs, separated by commas."""
+    """The servers' URLs, separated by commas."""
     token: str = field(repr=False)
-    """Empty if the folder has no such file."""
+    """The token. Empty if the folder has no file ``token``."""
     ca_file: str | None
-    """None if the folder has no such file: the system's authorities apply."""
+    """The path of ``ca.pem``. None if the folder has no such file; the system's CAs are then
+    trusted.
+    """
 
 
 NO_FOLDER = ClientFolder("", "", "", None)
 
 
 def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) -> ClientFolder:
-    """Return the content of a folder. Raises ValueError, which names the file and quotes no token."""
+    """Read a client folder. Raises ValueError, which names the file but never shows the token."""
     path = Path(os.path.expanduser(folder)).absolute()
     token_file = path / TOKEN_FILE
     ca_file = path / CA_FILE
@@ -60,7 +62,7 @@ def read_content(path: Path) -> bytes:
 
 
 def read_values(path: Path) -> list[str]:
-    """Return the lines of ``servers`` or ``token``: at least one. Raises ValueError."""
+    """Return the lines of the file ``servers`` or ``token``. Raises ValueError if it is empty."""
     try:
         if values := secrets_in(decode(to_utf8(read_content(path))), "auth_token"):
             return values

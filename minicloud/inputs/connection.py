@@ -7,12 +7,13 @@ The servers and the token each come from the first of these sources that has the
 3. the variables MINICLOUD_SERVER and AUTH_TOKEN
 4. the folder of MINICLOUD_CLIENT, unless ``--client`` names one
 
-Two rules keep a token where it belongs:
+Two rules keep a token from being sent to the wrong place:
 
 - If the folder's servers use HTTPS, its token never goes over plain HTTP, and an address without a
   scheme means HTTPS.
-- ``cloudctl`` passes its connection on to the programs that it starts, in the same variables. It
-  marks what it has put there. If a program names another folder, the marked variables do not count.
+- ``cloudctl`` passes its connection to the programs that it starts, through the same environment
+  variables. It records in MARKS_VARIABLE which variables it has set. If such a program selects
+  another client folder, those variables are ignored.
 """
 
 from __future__ import annotations
@@ -37,20 +38,30 @@ CLIENT_VARIABLE = "MINICLOUD_CLIENT"
 VARIABLES = (SERVER_VARIABLE, TOKEN_VARIABLE, CLIENT_VARIABLE)
 
 MARKS_VARIABLE = "CLOUDCTL_PASSED"
-"""A JSON object. It has the ``folder`` that cloudctl has used, and a checksum of each variable that
-it has set. So a value that the program has changed since is the program's own. The checksum under
-``https_token`` keeps that token off plain HTTP even if the program drops the folder.
-``token_file`` says where the token with a certain checksum came from."""
+"""The variable in which cloudctl records what it has passed to a program. It is a JSON object:
+
+``folder`` is the client folder that cloudctl has used.
+
+Each variable that cloudctl has set appears with a checksum of its value. If the checksum no longer
+matches, the program has set that variable itself.
+
+``https_token`` is the checksum of a token that must not be sent over plain HTTP. So that rule still
+applies if the program unsets MINICLOUD_CLIENT.
+
+``token_file`` has the path of the file from which the token came, and the token's checksum.
+"""
 
 OUTER_VARIABLE = "CLOUDCTL_OUTER_SERVER"
-"""The servers of the cloudctl that has started this program without passing them on. It is only for
-a warning, and is missing if they include the default."""
+"""The variable in which cloudctl names its own servers if it starts a program without passing its
+connection on. It is used only for ``fallback_warning``, and is not set if those servers include the
+default server.
+"""
 
 _DESCRIPTOR_PATHS = ("/dev/stdin", "/dev/fd/", "/proc/self/")
-"""A path that begins like this means another file in each process."""
+"""A path with one of these prefixes refers to a different file in each process."""
 
 _CHECKSUM_DIGITS = 8
-"""Enough to notice a change, and too few to give a token away."""
+"""The length of a checksum: enough to notice a change, but too short to reveal a token."""
 
 
 class HttpsToken(str):
@@ -64,9 +75,11 @@ class CredentialFile:
     """The file of a token or a CA, which a client may read again."""
 
     path: str
-    """Absolute. Links are not resolved, because a mounted secret is replaced by changing one."""
+    """The absolute path. Symbolic links are not resolved, because a mounted secret is updated by
+    changing a link.
+    """
     folder_servers: str = ""
-    """If the file is part of a client folder: the servers which that named at the start."""
+    """If the file is in a client folder: the servers that the folder named at the start."""
 
 
 @frozen(kw_only=True)
@@ -74,29 +87,33 @@ class ChosenCluster:
     """How to reach a cluster."""
 
     servers: tuple[str, ...]
-    """One address each. They are not checked yet."""
+    """The addresses of the servers, one for each item. They have not been validated yet."""
     token: str = field(default="", repr=False)
     folder: ClientFolder = NO_FOLDER
-    """``servers`` and ``token`` already have what it gives."""
+    """The client folder, if any. Where its servers or its token apply, they are already in
+    ``servers`` and ``token``.
+    """
     servers_source: str = ""
-    """For messages: the option, variable or folder that has named the servers. Empty for the default."""
+    """The option, variable or folder from which the servers come, for messages. Empty if the
+    default server is used.
+    """
     token_source: str = ""
     token_file: CredentialFile | None = None
 
     @property
     def ca_file(self) -> str | None:
-        """The file with the CAs to trust. None stands for the system's, and for plain HTTP."""
+        """The file with the CAs to trust. None for the system's CAs, or without HTTPS."""
         return self.folder.ca_file if any(map(is_https, self.servers)) else None
 
     @property
     def exposed_token(self) -> str:
-        """The token if all servers may get it, else nothing."""
+        """The token, or an empty string if it is only for HTTPS and a server uses plain HTTP."""
         is_held_back = isinstance(self.token, HttpsToken) and not all(map(is_https, self.servers))
         return "" if is_held_back else self.token
 
     @property
     def cluster_name(self) -> str:
-        """The servers and their source, for a person."""
+        """The servers and where they come from, for use in a message."""
         addresses = ",".join(self.servers)
         return f"{addresses} (from {self.servers_source})" if self.servers_source else addresses
 
@@ -113,7 +130,8 @@ def choose(
     variables = variables_that_count(environ, folder_name)
     path = folder_name or variables.get(CLIENT_VARIABLE)
     passed_file = _passed_token_file(environ, variables.get(TOKEN_VARIABLE, ""))
-    # A job must not fail because the operator is just writing a file that it does not need yet.
+    # If cloudctl has passed a token on, tolerate an invalid token file in the folder. The operator
+    # may be rewriting that file right now, and the job does not need it yet.
     needs_valid_token = passed_file is None or bool(folder_name)
     folder = read_client_folder(path, needs_valid_token=needs_valid_token) if path else NO_FOLDER
     preferred = folder if folder_name else NO_FOLDER
@@ -145,7 +163,8 @@ def choose(
     uses_https = any(map(is_https, _addresses_in(folder.servers)))
     if uses_https:
         addresses = tuple(each if "://" in each else f"https://{each}" for each in addresses)
-    # The value decides, because a script may have copied the folder's token into AUTH_TOKEN.
+    # Decide by the token's value, not by its source, because a script may have copied the folder's
+    # token into AUTH_TOKEN.
     if token and ((uses_https and token == folder.token) or _marks_in(environ).get("https_token") == _checksum(token)):
         token = HttpsToken(token)
     return ChosenCluster(
@@ -159,7 +178,10 @@ def choose(
 
 
 def named_file(name: str | os.PathLike[str] | None, folder: ClientFolder) -> CredentialFile | None:
-    """Return the file that an option or an argument names, if any, unless it can be read only once."""
+    """Return the file that an option or an argument names, so that it can be reread later.
+
+    Return None if no file is named, or if it can be read only once, like a pipe.
+    """
     if not name:
         return None
     path = Path(os.fsdecode(name)).absolute()
@@ -170,7 +192,10 @@ def named_file(name: str | os.PathLike[str] | None, folder: ClientFolder) -> Cre
 
 
 def fallback_warning(environ: Mapping[str, str], connection: ChosenCluster) -> str:
-    """Return a warning if this program falls back to the default server, unlike its cloudctl. Else ""."""
+    """Return a warning if this program uses the default server, but its parent cloudctl does not.
+
+    Otherwise, return an empty string.
+    """
     outer_servers = environ.get(OUTER_VARIABLE)
     if connection.servers_source or not outer_servers:
         return ""
@@ -181,7 +206,10 @@ def fallback_warning(environ: Mapping[str, str], connection: ChosenCluster) -> s
 
 
 def variables_that_count(environ: Mapping[str, str], folder_name: str | None = None) -> dict[str, str]:
-    """Return those of VARIABLES that are set, but not those that were passed on with another folder."""
+    """Return the connection variables that are set and that apply.
+
+    A variable does not apply if cloudctl has set it for another client folder than the current one.
+    """
     variables = {name: environ[name] for name in VARIABLES if environ.get(name, "").strip()}
     marks = _marks_in(environ)
     path = folder_name or variables.get(CLIENT_VARIABLE)
@@ -191,7 +219,7 @@ def variables_that_count(environ: Mapping[str, str], folder_name: str | None = N
 
 
 def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> dict[str, str]:
-    """Return a copy of the environment, in which a program finds this connection and no other."""
+    """Return a copy of the environment that gives a child program exactly this connection."""
     ours = {
         SERVER_VARIABLE: ",".join(connection.servers),
         TOKEN_VARIABLE: connection.exposed_token,
@@ -208,7 +236,8 @@ def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> di
         is_users_own = environ.get(name) == text and earlier_marks.get(name) != _checksum(text)
         if not is_users_own:
             marks[name] = _checksum(text)
-    # An empty variable names nothing, and a script under ``set -u`` fails without it.
+    # Keep empty variables. They select nothing, and a script under ``set -u`` would fail if they
+    # were unset.
     others = {name: text for name, text in environ.items() if name not in VARIABLES or not text}
     return others | ours | {MARKS_VARIABLE: json.dumps(marks)}
 
@@ -232,7 +261,7 @@ def _token_in_variable(text: str) -> str:
 
 
 def _passed_token_file(environ: Mapping[str, str], token: str) -> CredentialFile | None:
-    """Return the file of a token that cloudctl has passed on. None for any other token."""
+    """If cloudctl has passed this token on, return its file. Otherwise, return None."""
     match _marks_in(environ).get("token_file"):
         case {"path": str(path), "folder_servers": str(servers), "checksum": checksum} if checksum == _checksum(token):
             return CredentialFile(path, servers)
@@ -244,7 +273,7 @@ def _marks_in(environ: Mapping[str, str]) -> Mapping[str, object]:
         marks = json.loads(environ.get(MARKS_VARIABLE) or "{}")
     except (ValueError, RecursionError):
         marks = None
-    if not isinstance(marks, dict):  # To go on without the marks could mean the wrong cluster.
+    if not isinstance(marks, dict):  # Ignoring damaged marks could lead to the wrong cluster.
         raise ValueError(f"the environment variable {MARKS_VARIABLE} is not as cloudctl has set it; unset it")
     return marks
 

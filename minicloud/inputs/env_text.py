@@ -1,4 +1,8 @@
-"""Parses ``.env`` files. They have no standard. This takes what the common dialects agree on, and expands no variables."""
+"""Parses ``.env`` files.
+
+The format has no standard. This parser accepts what the common dialects agree on, and does not
+expand variables.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,9 @@ _QUOTED_BY_DOTENV = re.compile(_QUOTED.pattern.replace("[^']*", r"(?:[^'\\]|\\[\
 _UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
 _COMMENT = re.compile(r"[ \t]#.*")
 _CONTINUED = re.compile(r"[ \t]\\\n|.\\\n[ \t]+[^\s#]")
-"""A backslash that joins two lines in a shell and in systemd, but not in Docker. One that ends a Windows path does not match."""
+"""Matches a backslash that joins two lines in a shell and in systemd, but not in Docker. It does
+not match the backslash at the end of a Windows path.
+"""
 _SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|.*[ \t]#)[ \t]*+(?:[^\\]*[^\\ \t])?)?")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
@@ -32,9 +38,10 @@ class Assignment(NamedTuple):
 
 
 def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[Assignment]:
-    """Yield each assignment. Raises BadInput, which quotes no value.
+    """Yield each assignment. Raises BadInput, whose message never contains a value.
 
-    In single quotes, a shell takes each backslash as it is. ``like_dotenv``: there, one escapes a quote or another backslash.
+    By default, a backslash in single quotes is an ordinary character, as in a shell. With
+    ``like_dotenv``, it escapes a quote or another backslash, as in python-dotenv.
     """
     quoted = _QUOTED_BY_DOTENV if like_dotenv else _QUOTED
     position = 0
@@ -63,9 +70,11 @@ def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[Assignment]
 
 
 def in_any_dialect(text: str) -> tuple[list[Assignment], int]:
-    """Return the assignments as a shell reads them, or as python-dotenv does if only that can. Raises BadInput.
+    """Return the assignments, and the number of the first ambiguous line. Raises BadInput.
 
-    If both can, but disagree, also return the first line where they do. Otherwise, that is 0.
+    The text is read as a shell would read it. If that fails, it is read as python-dotenv would. A
+    line is ambiguous if both can read the text, but get different values. If no line is ambiguous,
+    the number is 0.
     """
     readings = []
     errors = []

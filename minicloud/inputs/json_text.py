@@ -10,12 +10,16 @@ from typing import Any
 from minicloud.inputs.text import BadInput
 
 _SPACE = re.compile(r"[ \t\r\n\ufeff]*")
-"""Includes the byte order mark, which is in the middle of the text if two files were joined."""
+"""Matches white space, including the byte order mark, which appears in the middle of a text if two
+files were concatenated.
+"""
 
 _STRING = r'("(?:[^"\\\n]|\\.)*+"?)'
 _COMMENT = re.compile(_STRING + r"|//.*|/\*(?s:.*?)\*/|(/\*(?s:.*))")
 _LAST_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
-"""These match strings and unclosed comments in groups, so that their contents stay as they are."""
+"""Both patterns also match strings, and ``_COMMENT`` matches an unclosed comment. These matches are
+captured in groups, and ``relax`` leaves them unchanged.
+"""
 
 NUMBER_OR_BOOLEAN = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 
@@ -63,7 +67,7 @@ class _Cursor:
         return self._position == len(self._text)
 
     def take(self, character: str) -> bool:
-        """Pass this character if it comes next."""
+        """Skip this character if it comes next, and return whether it did."""
         is_next = self._text.startswith(character, self._position)
         if is_next:
             self._move(self._position + 1)
@@ -83,7 +87,7 @@ class _Cursor:
         return value
 
     def error(self, message: str, position: int | None = None) -> BadInput:
-        """Return the error for a message in the words of the module ``json``."""
+        """Turn an error message of the module ``json`` into a clearer BadInput."""
         position = self._position if position is None else position
         before = self._text[:position].rstrip()
         rest = self._text[position:].lstrip()
@@ -115,7 +119,10 @@ def parse(text: str) -> Any:
 
 
 def items(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield the values that follow each other in a text, each with its first line. An array yields its items. Raises BadInput."""
+    """Yield each value of a text, with the number of its first line. Raises BadInput.
+
+    The text may contain several values in a row. For a top-level array, yield its items instead.
+    """
     cursor = _Cursor(text)
     while not cursor.has_ended:
         if not cursor.take("["):
@@ -129,7 +136,10 @@ def items(text: str) -> Iterator[tuple[int, Any]]:
 
 
 def relax(text: str) -> str:
-    """Replace comments, and commas after the last item, by spaces. Files that people edit have them. All positions stay."""
+    """Replace comments and trailing commas with spaces, so that all positions stay the same.
+
+    JSON does not allow them, but files that people edit often contain them.
+    """
     for pattern in (_COMMENT, _LAST_COMMA):
         text = pattern.sub(lambda found: found[0] if found.lastindex else re.sub(".", " ", found[0]), text)
     return text
@@ -173,7 +183,7 @@ def dump_in_pieces(value: Any) -> Iterator[str]:
 
 
 def quote_values(document: Any) -> Any:
-    """Return a parsed transaction in which each number or boolean in a field ``value`` or ``ttl`` has become text."""
+    """Convert numbers and booleans to text in the fields ``value`` and ``ttl`` of a transaction."""
     if isinstance(document, list):
         return [quote_values(item) for item in document]
     if not isinstance(document, dict):

@@ -11,7 +11,7 @@ _MAX_FILE_BYTES = 1024 * 1024
 
 
 def read_token_file(path: str) -> str:
-    """Return the token. Raises ValueError, which names the file and quotes no token."""
+    """Return the token. Raises ValueError, which names the file but never shows the token."""
     try:
         with open(path, "rb") as file:
             token = _token_in(to_utf8(file.read(_MAX_FILE_BYTES)).decode("utf-8", "replace"))
@@ -29,5 +29,6 @@ def _token_in(text: str) -> str:
     """Return the first token of a file such as a node's ``auth_token_file``, or "". Raises BadInput."""
     tokens = [first_of(each) for each in secrets_in(text, "auth_token")]
     if not tokens and text.lstrip().startswith("#"):
-        return text.strip()  # one word is a token, not a comment
+        # A file with a single word that begins with # holds a token, not a comment.
+        return text.strip()
     return tokens[0] if 0 < len(tokens) <= MAX_SECRETS and all(map(is_token, tokens)) else ""

@@ -1,4 +1,7 @@
-"""Parses TOML into the values that ``json_text`` has. The text may hold secrets, so no error quotes a value."""
+"""Parses TOML into the same types of values as ``json_text``.
+
+The text may hold secrets, so no error message contains a value.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,12 @@ from minicloud.inputs.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
 MAX_NESTING_COST = 2_000_000
-"""Limit on what the dotted names of a small file may cost; see ``_check_nesting``. One name of 1,000 parts is within it."""
+"""The budget for the dotted names of a small file; ``_check_nesting`` defines their cost. A single
+name with 1,000 parts fits into this budget.
+"""
 
 NESTING_COST_PER_CHARACTER = 16
-"""A larger file may cost this much more for each of its characters. Ordinary files need about 1."""
+"""Each character of the file adds this much to the budget. Ordinary files need about 1."""
 
 _ERROR = re.compile(
     r"(?P<reason>.*?)(?: \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\))?", re.DOTALL
@@ -31,7 +36,9 @@ _STRING_OR_COMMENT = re.compile(
     ),
     re.DOTALL,
 )
-"""The closing quotes are optional, so that a string which lacks them is not scanned again from each quote in it."""
+"""Matches a string or a comment. The closing quotes are optional, so that an unclosed string is
+scanned only once, and not again from each quote inside it.
+"""
 
 _TIME = r"(?:\d{4}-\d\d-\d\d[Tt ])?\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:[Zz]|[-+]\d\d:\d\d)?"
 _STRING_OR_COMMENT_OR_TIME = re.compile(f"{_STRING_OR_COMMENT.pattern}|(?P<time>{_TIME})", re.DOTALL)
@@ -46,17 +53,21 @@ _REASONS = {
     "Expected '='": "expected NAME = value",
     "Illegal character '\\n'": "expected a closing quote",
 }
-"""What to say instead of tomllib's messages that begin with these words."""
+"""Maps the first words of a tomllib message to the clearer message that we show instead."""
 
 
 def parse(text: str) -> dict[str, Any]:
-    """Return the document. Fractions and times stay as they are written; whole numbers become decimal. Raises BadInput."""
+    """Parse a TOML document. Raises BadInput.
+
+    Floats and times are kept as they are written. Integers are converted to decimal notation.
+    """
     _check_nesting(text)
     document = _load(text)
     for string in _STRING_OR_COMMENT.finditer(text):
         if string[0].startswith('"') and WINDOWS_PATH.match(string[0].lstrip('"')):
             raise BadInput(_BACKSLASH, text.count("\n", 0, string.start()) + 1)
-    # tomllib has checked the times, but it rounds them to microseconds. In quotes, each keeps its own text.
+    # tomllib has validated the times, but it rounds them to microseconds. So parse the text again
+    # with the times in quotes, which keeps them as they are written.
     with_quoted_times = _STRING_OR_COMMENT_OR_TIME.sub(_quote_time, text)
     if with_quoted_times != text:
         document = _load(with_quoted_times)
@@ -66,8 +77,9 @@ def parse(text: str) -> dict[str, Any]:
 def _check_nesting(text: str) -> None:
     """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the memory.
 
-    For each part of a name, tomllib keeps the whole path to that part, which begins with the name of the section.
-    So a name costs its parts times the length of that path, and 20 kB are enough for gigabytes.
+    For each part of a name, tomllib keeps the whole path to that part, which begins with the name
+    of the section. So the cost of a name is its number of parts times the length of that path. A
+    file of 20 kB can take gigabytes.
     """
     bare = _STRING_OR_COMMENT.sub(_blank_out, text)
     budget = MAX_NESTING_COST + NESTING_COST_PER_CHARACTER * len(text)
@@ -118,7 +130,9 @@ def _as_written(value: Any) -> Any:
     if isinstance(value, int):
         try:
             return Literal(str(value).lower())
-        except ValueError:  # Python limits the digits. tomllib notices that only in a decimal number.
+        # Python limits the number of digits that it converts. tomllib hits that limit only for a
+        # decimal number, so a hexadecimal number fails here.
+        except ValueError:
             raise BadInput("a whole number has too many digits; put it in quotes") from None
     if isinstance(value, date):
         return value.isoformat()

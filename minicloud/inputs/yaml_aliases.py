@@ -1,11 +1,12 @@
-"""Bounds what the aliases of a YAML file stand for.
+"""Limits how far the aliases of a YAML file may expand (the "billion laughs" attack).
 
 An alias repeats a part of the file, and that part may have aliases of its own. So ten lines can stand for billions of values::
 
     a: &a [x, x, x, x, x, x, x, x, x, x]
     b: &b [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]
 
-In PyYAML's tree, an alias is the same node as its anchor. Each node is therefore measured once, before anything is copied.
+In PyYAML's tree, an alias is the same node as its anchor. So the expanded size can be computed by
+measuring each node once, before anything is copied.
 """
 
 from __future__ import annotations
@@ -18,10 +19,10 @@ import yaml
 from minicloud.inputs.text import BadInput
 
 MAX_VALUES = 1_000_000
-"""Limit on the values of a file with aliases, if each alias were written out."""
+"""The maximum number of values in a file with aliases, after all aliases are expanded."""
 
 MAX_ADDED_CHARACTERS = 32 * 1024 * 1024
-"""Limit on how much longer than the file its keys and values may be."""
+"""How many characters the expanded keys and values may have beyond the length of the file."""
 
 
 class _Size(NamedTuple):
@@ -29,11 +30,13 @@ class _Size(NamedTuple):
 
     values: int
     characters: int
-    """A name counts once for each value below it, because it becomes a part of each of their keys."""
+    """The total length of the keys and values. A name counts once for each value below it, because
+    it becomes part of each value's key.
+    """
 
 
 def check_expansion(roots: Iterable[yaml.Node], text_length: int) -> None:
-    """Raise BadInput if the documents of a file stand for too much, or if an alias is inside its own anchor."""
+    """Raise BadInput if the documents expand too much, or if an alias is inside its own anchor."""
     measure = _Measure(text_length + MAX_ADDED_CHARACTERS)
     measure.total_of([("", root) for root in roots], line=0)
 
@@ -46,7 +49,10 @@ class _Measure:
         self._has_aliases = False
 
     def total_of(self, children: Iterable[tuple[str, yaml.Node]], line: int) -> _Size:
-        """Return the size of a mapping or a list, from its children with their names. An empty one is one value."""
+        """Return the size of a mapping or a list, given its children and their names.
+
+        An empty mapping or list counts as one value.
+        """
         values = 0
         characters = 0
         for name, child in children:
