@@ -1,7 +1,8 @@
-"""Waits for a file that another program has open.
+"""Retries a file operation while another program has the file open.
 
-Windows does not replace, rename or delete such a file, nor rename a folder with one in it. Virus
-scanners and sync clients open every file that has changed, so the error is transient.
+Windows refuses to replace, rename or delete an open file, or to rename a folder that contains an
+open file. Virus scanners and sync clients briefly open every file that has changed, so this error
+is usually transient.
 """
 
 from __future__ import annotations
@@ -12,11 +13,13 @@ from collections.abc import Callable
 from typing import TypeVar
 
 BRIEF_WAIT_S = 1.0
-"""Enough for a virus scanner that reads a small file."""
+"""A wait that is long enough for a virus scanner to read a small file, in seconds."""
 
 LONG_WAIT_S = 60.0 if sys.platform == "win32" else BRIEF_WAIT_S
-"""Enough for a sync client or a backup tool. Elsewhere, only a folder that Windows shares has this
-trouble, and a missing permission is far more likely."""
+"""A wait that is long enough for a sync client or a backup tool, in seconds. On other systems than
+Windows, the wait is brief: there, the problem arises only in a folder that Windows shares, and a
+missing permission is far more likely.
+"""
 
 _FIRST_PAUSE_S = 0.001
 _LONGEST_PAUSE_S = 0.25
@@ -25,7 +28,7 @@ _Result = TypeVar("_Result")
 
 
 def when_released(change: Callable[[], _Result], wait_s: float = LONG_WAIT_S) -> _Result:
-    """Call ``change`` until it raises no PermissionError. After ``wait_s``, raise that error."""
+    """Retry ``change`` while it raises PermissionError. After ``wait_s``, let the error through."""
     waited_s = 0.0
     pause_s = _FIRST_PAUSE_S
     while waited_s < wait_s:

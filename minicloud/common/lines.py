@@ -1,4 +1,4 @@
-"""The types with which ``raft`` and ``wire`` declare the JSON lines that members send and store."""
+"""Base types for the JSON lines that members send and store. ``raft`` and ``wire`` use them."""
 
 from __future__ import annotations
 
