@@ -1,4 +1,8 @@
-"""A counter and a histogram for a single thread. Those of prometheus-client take locks, and a lone write updates four of them."""
+"""A counter and a histogram without locks, for use in a single thread.
+
+The classes of prometheus-client take a lock for each update. That cost matters, because a single
+write updates four metrics.
+"""
 
 from __future__ import annotations
 
