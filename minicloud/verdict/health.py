@@ -1,4 +1,4 @@
-"""Who leads, and who is up. The verdict and the dashboard's figures all take it from here.
+"""Decides which node leads, and which members are up. The verdict and the dashboard both use this.
 
 A member is *up* if it takes part in the cluster. The first row that applies decides:
 
@@ -7,15 +7,16 @@ what is known about the member                                       it is
 ===================================================================  ==========================================================
 its status says that it is halted, or is in no cluster               down
 it has sent no status, but another node knows whether it is healthy  as that node says
-it has sent no status                                                up if it responds over HTTP, down if not, else unknown (1)
+it has sent no status                                                up if it responds over HTTP, down if not; may be unknown (1)
 there is no leader                                                   up: it runs, and can vote
 another node calls it unhealthy                                      down
 it follows the leader, or has had a leader within ELECTION_MS        up
 otherwise                                                            down: it runs, but is cut off
 ===================================================================  ==========================================================
 
-(1) Also unknown if there is a leader that seems to have no majority, or does not respond itself. A leader has a majority, or it would
-step down. So it is HTTP that fails then, and silence proves nothing.
+(1) The member's state is also unknown if there is a leader, but the leader does not respond over
+HTTP, or seems to have no majority. A leader without a majority would step down. So in that case, it
+is the HTTP connections that fail, and a member's silence proves nothing.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from attrs import evolve
 from minicloud.verdict.observed import Observed
 
 ELECTION_MS = 5000
-"""How long a node may be without a leader before we stop blaming an election."""
+"""How long a node may be without a leader before an election no longer explains that."""
 
 _OUT_OF_CONSENSUS = ("data_lost", "copy", "displaced", "folder_unreachable", "disk_full")
 """With these values of ``problem_code``, a node neither votes nor confirms writes."""
@@ -37,8 +38,8 @@ class ClusterHealth:
     """The nodes of a cluster, with its leader, and whether each member is up."""
 
     def __init__(self, nodes: Sequence[Observed]) -> None:
-        self.nodes = [_unless_mistaken(node) for node in nodes]
-        """All that were asked, including those that are not members."""
+        self.nodes = [_without_foreign_status(node) for node in nodes]
+        """All nodes that were asked, including nodes that are not members."""
         self.members = [node for node in self.nodes if node.suffrage]
         self.voters = [node for node in self.members if node.is_voter]
         self.quorum = len(self.voters) // 2 + 1
@@ -74,20 +75,24 @@ def had_leader_lately(node: Observed) -> bool:
 
 
 def has_just_started(node: Observed) -> bool:
-    """Return whether a node has not had the time yet to find its peers and a leader."""
+    """Return whether a node has started too recently to have found its peers and a leader."""
     uptime_s = node.status.uptime_seconds
     return uptime_s is not None and uptime_s * 1000 < ELECTION_MS
 
 
-def _unless_mistaken(node: Observed) -> Observed:
-    """An address that leads to another node tells nothing about the member."""
+def _without_foreign_status(node: Observed) -> Observed:
+    """If another node has responded at this node's address, treat this node as not responding."""
     if node.status.node_id in ("", node.node_id):
         return node
     return evolve(node, status=None, responds=False)
 
 
 def _leader_among(members: Sequence[Observed]) -> Observed | None:
-    """Return the member that leads in the newest term that any member knows, unless it has fallen silent."""
+    """Return the current leader, or None.
+
+    That is the leader that the member with the newest term names. A leader that is unhealthy,
+    silent or no longer leading is skipped.
+    """
     by_id = {node.node_id: node for node in members}
     for node in sorted(members, key=lambda node: -node.status.term):
         leader = by_id.get(node.status.leader_id)
