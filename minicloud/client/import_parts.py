@@ -77,6 +77,7 @@ class ImportProgress:
         return error
 
     def _with_earlier_parts(self, found: ProblemDetails) -> ProblemDetails:
+        """Add the keys, revisions and lines of the earlier parts to one part's problem."""
         document = dict(found.document)
         document["written"] = self._written + document.get("written", 0)
         document["revisions"] = [*self._revisions, *document.get("revisions", ())]

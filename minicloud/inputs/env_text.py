@@ -13,12 +13,18 @@ from typing import NamedTuple
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
 _SKIPPED = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
+"""Matches the white space and the comments between two assignments."""
+
 NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
 """The beginning of an assignment."""
 _QUOTED = re.compile(
     r"""[ \t]*(?:'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE
 )
+"""Matches a value in single or double quotes, which only a comment may follow."""
+
 _QUOTED_BY_DOTENV = re.compile(_QUOTED.pattern.replace("[^']*", r"(?:[^'\\]|\\[\s\S])*+"), re.MULTILINE)
+"""Like ``_QUOTED``, but a backslash is also an escape in single quotes."""
+
 _UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
 _COMMENT = re.compile(r"[ \t]#.*")
 _CONTINUED = re.compile(r"[ \t]\\\n|.\\\n[ \t]+[^\s#]")
@@ -26,6 +32,8 @@ _CONTINUED = re.compile(r"[ \t]\\\n|.\\\n[ \t]+[^\s#]")
 not match the backslash at the end of a Windows path.
 """
 _SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|.*[ \t]#)[ \t]*+(?:[^\\]*[^\\ \t])?)?")
+"""Matches a line that means the same in a ``.env`` file and in a ``.properties`` file."""
+
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
 

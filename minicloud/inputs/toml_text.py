@@ -24,6 +24,8 @@ NESTING_COST_PER_CHARACTER = 16
 _ERROR = re.compile(
     r"(?P<reason>.*?)(?: \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\))?", re.DOTALL
 )
+"""Splits a message of tomllib into its reason and its position."""
+
 _STRING_OR_COMMENT = re.compile(
     "|".join(
         (
@@ -43,6 +45,7 @@ scanned only once, and not again from each quote inside it.
 _TIME = r"(?:\d{4}-\d\d-\d\d[Tt ])?\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:[Zz]|[-+]\d\d:\d\d)?"
 _STRING_OR_COMMENT_OR_TIME = re.compile(f"{_STRING_OR_COMMENT.pattern}|(?P<time>{_TIME})", re.DOTALL)
 _DOTTED_NAME = re.compile(r"(?P<section>\[[ \t]*+)?[\w-]++(?:[ \t]*+\.[ \t]*+[\w-]++)*+")
+"""Matches a name such as ``a.b.c``. The group ``section`` is set if it follows a ``[``."""
 
 _BACKSLASH = "in double quotes, a backslash begins an escape; put the value in single quotes"
 _REASONS = {
@@ -118,11 +121,13 @@ def _load(text: str) -> dict[str, Any]:
 
 
 def _fraction(text: str) -> str:
+    """Keep a float as text. It becomes a Literal if it is a valid JSON number, unlike ``inf``."""
     text = text.replace("_", "").removeprefix("+")
     return Literal(text) if NUMBER_OR_BOOLEAN.fullmatch(text) else text
 
 
 def _as_written(value: Any) -> Any:
+    """Convert the integers, booleans and dates in a document to their text."""
     if isinstance(value, dict):
         return {name: _as_written(item) for name, item in value.items()}
     if isinstance(value, list):

@@ -42,6 +42,8 @@ def check_expansion(roots: Iterable[yaml.Node], text_length: int) -> None:
 
 
 class _Measure:
+    """Computes the expanded size of nodes, and raises BadInput once a limit is exceeded."""
+
     def __init__(self, max_characters: int) -> None:
         self._max_characters = max_characters
         self._sizes: dict[yaml.Node, _Size] = {}

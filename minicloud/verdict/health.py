@@ -14,9 +14,10 @@ it follows the leader, or has had a leader within ELECTION_MS        up
 otherwise                                                            down: it runs, but is cut off
 ===================================================================  ==========================================================
 
-(1) The member's state is also unknown if there is a leader, but the leader does not respond over
-HTTP, or seems to have no majority. A leader without a majority would step down. So in that case, it
-is the HTTP connections that fail, and a member's silence proves nothing.
+(1) The state is unknown if the observer does not know whether the member responds. It is also
+unknown if there is a leader, but the leader does not respond over HTTP, or seems to have no
+majority. A leader without a majority would step down. So in that case, it is the HTTP connections
+that fail, and a member's silence proves nothing.
 """
 
 from __future__ import annotations
@@ -64,6 +65,7 @@ class ClusterHealth:
         return sum(self.is_up(node.node_id) is is_up for node in self.voters)
 
     def _is_http_failing(self) -> bool:
+        """Return whether the case of footnote (1) applies, in which silence proves nothing."""
         may_have_majority = len(self.voters) - self.count_voters(is_up=False) >= self.quorum
         return self.leader is not None and not (self.leader.responds and may_have_majority)
 
@@ -104,6 +106,7 @@ def _leader_among(members: Sequence[Observed]) -> Observed | None:
 
 
 def _is_up(node: Observed, leader: Observed | None) -> bool | None:
+    """Apply the table at the top of this module."""
     if node.status.problem_code in _OUT_OF_CONSENSUS or node.status.cluster_id == "":
         return False
     if not node.has_status:

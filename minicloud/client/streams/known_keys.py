@@ -70,6 +70,7 @@ class KnownKeys:
             self._revisions.pop(event.key, None)
 
     def _end_listing(self, missing: dict[str, int], synced: WatchEvent) -> Iterator[WatchEvent]:
+        """Report the known keys that the listing lacked as deleted, and end the listing."""
         for key, previous in missing.items():
             del self._revisions[key]
             document = {"key": key, "revision": synced.revision, "previous_revision": previous}
