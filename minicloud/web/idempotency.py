@@ -70,7 +70,10 @@ class NumberedCommands:
 
     @property
     def has_key(self) -> bool:
-        """Whether the request has an ``Idempotency-Key``. Otherwise, nothing is remembered."""
+        """Whether the request has an ``Idempotency-Key``.
+
+        Without one, the store remembers nothing.
+        """
         return self._key is not None
 
     @cached_property

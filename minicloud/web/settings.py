@@ -1,4 +1,4 @@
-"""Settings of the HTTP routes, and their instruments."""
+"""The settings of the HTTP routes, and their hooks for metrics and process information."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def both(first: Callable[_Arguments, None], second: Callable[_Arguments, None]) 
 
 @frozen
 class Instruments:
-    """What the routes report to the metrics, and what they show about the process."""
+    """Hooks through which the routes report metrics, and get information about the process."""
 
     operations: Operations = Factory(Operations)
     on_requests: RequestsFinished = do_nothing

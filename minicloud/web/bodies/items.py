@@ -31,7 +31,8 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     key: str
     """The whole key, with its prefix."""
     value: str | UnsetType = UNSET
-    """The value, if it is valid UTF-8. With ``keys_only``: only if ``values_up_to`` allows it."""
+    """The value, if it is valid UTF-8. With ``keys_only``, it is included only if it is no longer
+    than ``values_up_to``."""
     value_base64: bytes | UnsetType = UNSET
     """Replaces ``value`` if the value is not valid UTF-8."""
     size_bytes: int | UnsetType = UNSET
@@ -47,7 +48,7 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     lease: int | UnsetType = UNSET
     """The id of the lease that the key is attached to, if there is one."""
     flags: int | UnsetType = UNSET
-    """The number that a client of Consul's API has stored beside the value, unless it is 0."""
+    """The number that a client of Consul's API has stored with the value. Absent if it is 0."""
     lock: bool | UnsetType = UNSET
     """True if the key is a lock; otherwise absent. A restore and an import skip locks."""
 

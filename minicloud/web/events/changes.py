@@ -171,7 +171,7 @@ class Outage:
 
 @define
 class _Known:
-    """The last thing that was known about a member: it was up at ``at``, or it has been down since ``at``."""
+    """The last known state of a member: it was up at the time ``at``, or has been down since then."""
 
     at: float
     outage: Outage | None = None

@@ -44,9 +44,7 @@ def empty_revisions(plan: EditPlan) -> str:
 
 
 def unchecked_changes(plan: EditPlan, author: str) -> str:
-    """Return the remark for an undo by author if the history may have lost some of the author's
-    changes.
-    """
+    """Return the remark that the history may have lost some of the author's changes."""
     lost = []
     if count := len(plan.unchecked):
         keys = "1 key" if count == 1 else f"{count} keys"
