@@ -14,9 +14,11 @@ ADMIN_TOKEN = "of-the-administrator"
 _advance_network = Network.advance
 
 
-def simulated_cluster(network: Network, monkeypatch: pytest.MonkeyPatch, *, with_tokens: bool = False) -> RealWorld:
+def simulated_cluster(
+    network: Network, monkeypatch: pytest.MonkeyPatch, *, with_tokens: bool = False, **settings: object
+) -> RealWorld:
     """Start a cluster whose leader is the default server. ``with_tokens``: it has an administrator's token, which cloudctl uses."""
-    world = RealWorld(new_cluster(), auth_token=ADMIN_TOKEN if with_tokens else "")
+    world = RealWorld(new_cluster(), auth_token=ADMIN_TOKEN if with_tokens else "", **settings)
     network.servers[SERVER] = world.servers[world.id_of("leader")]
     if with_tokens:
         monkeypatch.setenv("AUTH_TOKEN", ADMIN_TOKEN)
