@@ -142,3 +142,10 @@ def test_forget_does_not_invent_what_an_old_node_has_not_told(cloudctl, network)
     done = cloudctl("forget", "k")
     assert (done.status, done.out) == (0, b"k: earlier values forgotten, revision 9\n")
     assert "not known how much" in done.err
+
+
+def test_forget_and_its_help_name_the_copies_that_survive(cloudctl, network):
+    network.serve(SERVER, document({"revision": 9, "changed": True, "removed_versions": 1, "removed_notes": 0}))
+    for text in (cloudctl("forget", "k").err, cloudctl("forget", "--help").out.decode()):
+        for copy in ("other keys", "URL", "exports", "backups", "cache"):
+            assert copy in " ".join(text.split())
