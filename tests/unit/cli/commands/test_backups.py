@@ -230,3 +230,25 @@ def test_progress_is_shown_on_a_terminal(
     assert cloudctl("backup", str(file)).status == 0
     for what in ("checking", "restoring", "backing up"):
         assert what in terminal.getvalue()
+
+
+@pytest.mark.parametrize("command", ["restore --yes", "import", "apply --only a/"])
+@pytest.mark.parametrize(
+    "encrypted",
+    [
+        b"age-encryption.org/v1\n-> X25519 YWJj\n--- ZGVm\n\0\xff",
+        b"-----BEGIN AGE ENCRYPTED FILE-----\nYWJj\n",
+        "-----BEGIN AGE ENCRYPTED FILE-----\r\nYWJj\r\n".encode("utf-16"),
+    ],
+    ids=["binary", "armored", "saved by PowerShell"],
+)
+def test_an_encrypted_file_is_not_called_damaged(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, file: Path, command: str, encrypted: bytes
+) -> None:
+    file.write_bytes(encrypted)
+    pipe_in(monkeypatch, encrypted)
+    for name in (str(file), "-"):
+        refused = cloudctl(*command.split(), name)
+        assert refused.status == 1
+        assert "is encrypted with age" in refused.err and "age --decrypt" in refused.err
+    assert network.seen == []
