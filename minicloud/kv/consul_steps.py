@@ -1,4 +1,8 @@
-"""What the operations of Consul's API do to the keys. A single request, such as a PUT with ``acquire``, is one step."""
+"""Applies the key-value operations of Consul's API to the store.
+
+Each operation is a *step*. A Consul transaction has several steps. A plain request, such as a PUT
+with ``acquire``, has one.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,11 @@ MAX_TREE_KEYS = MAX_DELETED_KEYS
 
 @define(eq=False)
 class StepTaker:
-    """Carries out the steps of one command. ``write`` and ``delete`` take effect at once, and get the key's old record."""
+    """Carries out the steps of one ConsulSteps command.
+
+    The callbacks ``write`` and ``delete`` change the store at once. Both receive the key's old
+    record.
+    """
 
     _get: Callable[[str], Record | None]
     _items: Callable[[KeyRange], Iterator[tuple[str, Record]]]
@@ -33,7 +41,10 @@ class StepTaker:
     _read_bytes: int = field(default=0, init=False)
 
     def take(self, revision: int, command: ConsulSteps) -> StepsDone:
-        """Try all steps, even after a failure, as Consul does. If any fails, the caller must undo the others."""
+        """Try all steps, even after a failure, as Consul does.
+
+        If any step fails, the caller must roll back the changes of the other steps.
+        """
         failures = []
         for number, step in enumerate(command.steps):
             old = self._get(step.key)
@@ -64,7 +75,8 @@ class StepTaker:
             return "delayed"
         if (refusal := self._leases.refusal(step.session, step.key)) is not None:
             return "no_session" if isinstance(refusal, NoLease) else "too_many_keys"
-        # A key with a ttl may be a native lock, also one of a client that does not mark its locks.
+        # Treat any key with a ttl as held. It may be a lock of minicloud's own API, and some
+        # clients do not mark their locks as such.
         return "held" if extras_of(old).lease not in (0, step.session) or (old is not None and old.ttl_ms) else None
 
     def _carry_out(self, number: int, step: Step, old: Record | None) -> StepProblem | None:
@@ -96,7 +108,10 @@ class StepTaker:
         return "too_large" if self._read_bytes > MAX_RESULT_BYTES else None
 
     def _extras_after(self, step: Step, old: RecordExtras) -> RecordExtras:
-        """Locks are advisory: a plain write keeps the holder."""
+        """Return the extras that a key has after a step that writes it.
+
+        Consul's locks are advisory: a plain write succeeds, and leaves the holder unchanged.
+        """
         if step.verb == "lock":
             lock_index = old.lock_index if old.lease == step.session else old.lock_index + 1
             return RecordExtras(

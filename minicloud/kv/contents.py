@@ -59,7 +59,10 @@ class Staged(Contents):
 
 
 def records_of(puts: Sequence[tuple[str, bytes, int]], flags: Sequence[int], revision: int = 0) -> dict[str, Record]:
-    """Return the keys of a backup as new records. See Stage for the arguments, and Staged for revision 0."""
+    """Return the keys of a backup as new records.
+
+    Stage describes ``puts`` and ``flags``. Staged explains why ``revision`` is 0 by default.
+    """
     records = {
         key: Record(value, revision, revision, 1, ttl_ms, revision if ttl_ms else 0) for key, value, ttl_ms in puts
     }
@@ -70,7 +73,10 @@ def records_of(puts: Sequence[tuple[str, bytes, int]], flags: Sequence[int], rev
 
 
 def restored(record: Record, revision: int) -> Record:
-    """Return a staged record with its revisions set to ``revision``, that of the Restore. Return other records unchanged."""
+    """Return a staged record with the Restore's ``revision`` filled in.
+
+    Any other record is returned unchanged.
+    """
     if record.revision:
         return record
     return replace(record, revision=revision, create_revision=revision, ttl_revision=revision if record.ttl_ms else 0)

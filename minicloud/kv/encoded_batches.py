@@ -1,4 +1,7 @@
-"""The bytes that watchers were sent last, so that a batch of changes is encoded once for all."""
+"""Caches the encoded batches of changes that were recently sent to watchers.
+
+Many watchers get the same batch, and with this cache it is encoded only once.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,8 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 ENTRY_BYTES = 2048
-"""What an entry counts beside its events. Its id may be all that keeps a long prefix in memory."""
+"""The size that is counted for each entry in addition to its events. It is generous, because the
+entry's id may contain a long key prefix that nothing else keeps in memory."""
 
 
 class _EncodedBatch(NamedTuple):
@@ -16,7 +20,10 @@ class _EncodedBatch(NamedTuple):
 
 
 class EncodedBatches:
-    """A cache that drops its oldest entries. The newest stays even if it alone is above ``max_bytes``."""
+    """A cache that drops its oldest entries when it exceeds ``max_bytes``.
+
+    The newest entry is always kept, even if it alone is larger than the limit.
+    """
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -24,14 +31,14 @@ class EncodedBatches:
         self.byte_size = 0
 
     def get(self, batch_id: Hashable, now: float) -> bytes | None:
-        """Return the events of a batch, or None if they must be encoded."""
+        """Return the encoded events of a batch; None if they are not cached, or outdated."""
         entry = self._entries.get(batch_id)
         if entry is None or now > entry.valid_until:
             return None
         return entry.events
 
     def put(self, batch_id: Hashable, events: bytes, valid_until: float) -> None:
-        """Keep the events of a batch."""
+        """Cache the encoded events of a batch."""
         if batch_id in self._entries:
             self._drop(batch_id)
         self.byte_size += len(events) + ENTRY_BYTES

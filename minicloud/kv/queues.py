@@ -1,10 +1,12 @@
-"""The queues of locks: first come, first served.
+"""The queues of clients that wait for locks: first come, first served.
 
-A lock is a key with a ttl. When it is free, only the first waiter can acquire it. The lock is not handed over: that waiter's request must
-take it. So a waiter that has died never holds the lock, and :mod:`minicloud.node.waiters` removes it from the queue. Waiting itself
-costs no log entries.
+A lock is a key with a ttl. When the lock is free, only the first waiter can acquire it. The store
+does not hand the lock over: the waiter must send an Acquire to take it. So a waiter that has died
+never gets the lock, and :mod:`minicloud.node.waiters` removes that waiter from the queue. Waiting
+itself costs no log entries.
 
-A plain conditional Put ignores the queue. Clients that lock that way still exclude those that queue.
+A client can also take a lock with a plain conditional Put, which ignores the queue. Mutual
+exclusion still holds between such clients and the clients that queue.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ from minicloud.kv.outcomes import TooMany
 from minicloud.kv.records import RecordExtras
 
 MAX_WAITERS = 10_000
-"""Limit on the waiters for all locks together. Each has a connection, and the leader looks at all of them a few times a second."""
+"""Limit on the waiters of all locks together. Each waiter has a connection, and the leader checks
+all waiters a few times a second."""
 
 
 class Waiter(Struct, frozen=True, gc=False, tag="waiter", omit_defaults=True, forbid_unknown_fields=True):
@@ -37,7 +40,8 @@ class Queues:
 
     def __init__(self) -> None:
         self._by_key: dict[str, OrderedDict[str, Waiter]] = {}
-        """A plain dict would search through the slots of all who have left to find the first waiter."""
+        """The waiters of each lock, by ticket. Each queue is an OrderedDict, because a plain dict
+        would have to skip the slots of all removed waiters to find the first one."""
         self._count = 0
         self.counts: Counter[int] = Counter()
         """The number of waiters of each owner that has any."""
@@ -58,7 +62,7 @@ class Queues:
         return self._by_key.get(key, OrderedDict()).keys()
 
     def waiters(self, key: str) -> Collection[Waiter]:
-        """Like :meth:`tickets`, with their owners."""
+        """Return the waiters for a key, in order. Unlike :meth:`tickets`, this includes owners."""
         return self._by_key.get(key, OrderedDict()).values()
 
     def note_holder(self, key: str, extras: RecordExtras) -> None:
@@ -98,5 +102,5 @@ class Queues:
                 del self._by_key[key]
 
     def freeze(self) -> list[Waiter]:
-        """Return all waiters. Those of each key are in order."""
+        """Return all waiters. The waiters of each key are in the order of its queue."""
         return list(chain.from_iterable(map(OrderedDict.values, self._by_key.values())))

@@ -1,4 +1,8 @@
-"""The conditions of a Rewrite: each edited key is as its edit expects, and no permanent key under the guarded prefix has changed."""
+"""Checks the conditions of a Rewrite.
+
+Each edited key must be in the state that its edit expects, and no permanent key under the Guard's
+prefix may have changed.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,10 @@ def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
 
 
 def holder_conflict(store: Store, key: str, record: Record | None) -> Conflict | None:
-    """Return a Conflict if a key with this record expires, or is a lock that is held or waited for. No edit may touch such a key."""
+    """Return a Conflict if no edit may touch this key, otherwise None.
+
+    No edit may touch a key that expires, or a lock that is held or waited for.
+    """
     if record is None:
         is_awaited = store.leases.is_delayed(key) or store.queues.first(key) is not None
         return Conflict(key, "held", None) if is_awaited else None
@@ -51,9 +58,13 @@ def _edit_conflict(store: Store, edit: Edit) -> Conflict | None:
 
 
 def _guard_conflict(store: Store, guard: Guard) -> Conflict | TooMany | None:
-    """A key that was written has a newer revision. If none has, fewer keys mean that one was deleted. Neither needs the history.
+    """Return a Conflict if a permanent key under the guard's prefix has changed, otherwise None.
 
-    The keys are checked a block at a time, unsorted and by built-in functions, because the node can do nothing else meanwhile.
+    The check does not need the history. A key that was written has a revision above the guard's. If
+    there is no such key, then a smaller number of keys means that a key was deleted.
+
+    The check blocks the node. For speed, it handles the keys a block at a time, without sorting
+    them, and with built-in functions.
     """
     keys = KeyRange(guard.prefix)
     if store.count(keys) > MAX_GUARDED_KEYS:
@@ -80,7 +91,11 @@ def _only_permanent(records: Collection[Record]) -> Collection[Record]:
 
 
 def _deleted_key(store: Store, guard: Guard) -> str:
-    """Return a key that was deleted after a guard's revision. Return its prefix if a short look at the history finds none."""
+    """Return a key that was deleted after the guard's revision.
+
+    Only the first MAX_DELETED_KEYS key histories under the prefix are searched. If they show no
+    such key, return the prefix itself.
+    """
     for key, history in islice(store.history.items(KeyRange(guard.prefix)), MAX_DELETED_KEYS):
         if history.versions[-1].revision > guard.revision:
             return key

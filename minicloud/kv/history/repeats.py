@@ -1,22 +1,26 @@
-"""Repeats: versions that have the same value and flags as the one before. From format 7 on, they are dropped first.
+"""Handles *repeats*: versions that have the same value and flags as the version before them.
 
-A job that writes the same value every minute would otherwise push every other value out of its key's history. For example, a rule keeps
-two earlier versions, and a key is written six times::
+From format 7 on, repeats are dropped first. Otherwise, a job that writes the same value every
+minute would push every other value out of its key's history. For example, a rule keeps two earlier
+versions, and a key is written six times::
 
     revision   1      2      3      4      5      6
     value      good   bad    bad    bad    bad    bad
     by         ann    cron   cron   bob    cron   cron
     kept       yes    yes    no     no     no     yes
 
-The oldest repeat goes first, so the dropped ones always come directly after the first version with their value. That version stands for
-them: a read at revision 4 finds revision 2, which has the right value.
+The oldest repeat is dropped first, so the dropped repeats always come directly after the first
+version with their value. That version represents them: a read at revision 4 finds revision 2, which
+has the right value.
 
-Their authors still matter. Taking back what cron did would also take back bob's write. So one DroppedRepeats is kept for them:
-``after=2, revision=5, by="cron", others_through=4``. It says that cron wrote at revision 5, and that revision 4 was somebody else's.
-Who wrote before that, between the revisions 2 and 4, is no longer known.
+The authors of dropped repeats still matter, because undoing cron's writes would also undo bob's
+write. So one DroppedRepeats summarizes them: ``after=2, revision=5, by="cron", others_through=4``.
+It says that cron wrote at revision 5, and that somebody else wrote at revision 4. Who wrote between
+revisions 2 and 4 is no longer known.
 
-The current version is never dropped. If it is the only repeat, it does not count against the rule, so the key has one version more.
-A key therefore keeps the same different values as if the repeats had never been written.
+The current version is never dropped. If it is the only repeat, it does not count against the rule,
+so the key has one extra version. A key therefore keeps the same distinct values as if the repeats
+had never been written.
 """
 
 from __future__ import annotations
@@ -27,15 +31,17 @@ from minicloud.kv.history.versions import DroppedRepeats, Version
 
 
 class Repeats(Struct, frozen=True, gc=False):
-    """What a key history has to do with repeats."""
+    """The information about repeats in one key history."""
 
     dropped: tuple[DroppedRepeats, ...]
-    """The oldest first."""
+    """The summaries of the dropped repeats, the oldest first."""
     steady_from: int = 0
-    """The position of the first kept repeat, if dropping it needs no change of ``dropped``; otherwise 0.
+    """The position of the first kept repeat, if it can be dropped without updating ``dropped``;
+    otherwise 0.
 
-    That is so if all versions from there on are repeats without a note, by the author of the newest dropped one. It follows from the
-    versions, and only saves ``StoreHistory.put`` from looking at them.
+    It can if all versions from that position on are repeats without a note, and have the same
+    author as the newest dropped repeat. This could be calculated from the versions. It is stored
+    only so that ``StoreHistory.put`` need not look at them.
     """
 
 
@@ -44,7 +50,10 @@ ONLY_KEPT_REPEATS = Repeats(dropped=())
 
 
 def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...]) -> Repeats | None:
-    """Return the Repeats for a key's versions. Return None if none of them is a repeat, and none was dropped between them."""
+    """Return the Repeats for a key's versions.
+
+    Return None if no version is a repeat, and no repeat was dropped between the versions.
+    """
     if dropped and dropped[0].after < versions[0].revision:
         dropped = tuple(each for each in dropped if each.after >= versions[0].revision)
     first = first_repeat(versions)
@@ -69,7 +78,10 @@ def first_repeat(versions: tuple[Version, ...]) -> int:
 def drop_repeats(
     versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...], count: int
 ) -> tuple[tuple[Version, ...], tuple[DroppedRepeats, ...]]:
-    """Drop up to ``count`` repeats, the oldest first, but never the current version. Return both arguments as they are then."""
+    """Drop up to ``count`` repeats, the oldest first, but never the current version.
+
+    Return the new ``versions`` and the new ``dropped``.
+    """
     kept = [versions[0]]
     by_original = {each.after: each for each in dropped}
     position = 1
@@ -86,7 +98,7 @@ def drop_repeats(
 
 
 def _remember(earlier: DroppedRepeats | None, original: Version, repeat: Version) -> DroppedRepeats:
-    """Return what is remembered of the repeats of ``original`` after one more of them was dropped."""
+    """Return the summary of the dropped repeats of ``original``, with ``repeat`` added."""
     if earlier is None:
         others_through = 0
     elif earlier.by == repeat.by:
