@@ -258,7 +258,7 @@ def test_a_plan_has_no_outline_as_long_as_a_member_cannot_read_one(world, damage
     with monkeypatch.context() as patch:
         patch.setattr(_Undo, "_has_older_members", property(lambda undo: True))
         plan = undo(world, f"{damaged}&dry_run").json["plan"]
-        assert plan.endswith(f"-{plans.EditPlan(revision=0).spared_digest}")
+        assert plan.endswith(f"-{plans.EditPlan(revision=0).in_use_digest}")
         assert counts(undo(world, f"{damaged}&if_plan={plan}")) == (2, 1)
     assert undo(world, f"key=never&partial&if_plan={plan}").problem == "conflict"
 
