@@ -171,7 +171,7 @@ class Outage:
 
 @define
 class _Known:
-    """The last known state of a member: it was up at the time ``at``, or has been down since then."""
+    """A member's last known state: it was up at the time ``at``, or has been down since then."""
 
     at: float
     outage: Outage | None = None
