@@ -79,7 +79,7 @@ async function apply() {
 function explain(current, error) {
   if (isUnauthorized(error)) {
     const isMissing = !token.get();
-    const text = isMissing ? "This needs the cluster's token: enter it under Token, and try again." : "The node rejected this token.";
+    const text = isMissing ? "This needs your token: enter it under Token, and try again." : "The node rejected this token.";
     if (!isOpen()) return fail(current, text); // The user closed the dialog, so don't move the focus.
     finish("bad", text);
     askForToken();

@@ -26,10 +26,19 @@ export function formatsOf(bytes) {
   return { bytes, text, isPlain, isJson: json, best: json ? "json" : isPlain ? "text" : "hex" };
 }
 
+/** Whether the value has a secret that "Show secrets" does not show. */
+export function needsMask(key, formats) {
+  return isMasked(key, textOf(formats));
+}
+
+function textOf(formats) {
+  return formats.text ?? new TextDecoder().decode(formats.bytes);
+}
+
 /** Returns {shown, note}. The note says how the shown text differs from the value. */
-export function present(key, formats, format) {
-  const text = formats.text ?? new TextDecoder().decode(formats.bytes);
-  if (isMasked(key, text)) return presentMasked(masked(key, text), format);
+export function present(key, formats, format, isRevealed) {
+  const text = textOf(formats);
+  if (!isRevealed && isMasked(key, text)) return presentMasked(masked(key, text), format);
   if (format === "hex") return cutAt(hexDump(formats.bytes.subarray(0, HEX_SHOWN_BYTES)), HEX_SHOWN_BYTES, formats.bytes.length);
   if (format === "json") return presentJson(formats.text);
   const part = new TextDecoder("utf-8", { ignoreBOM: true }).decode(formats.bytes.subarray(0, SHOWN_BYTES), { stream: true });
@@ -38,7 +47,7 @@ export function present(key, formats, format) {
 
 /** The text is masked before it is cut: half a URL would not be recognised. */
 function presentMasked(text, format) {
-  const note = "Secrets are masked. Copy and Download give the real value.";
+  const note = "Secrets are masked. Edit, Copy and Download give the real value.";
   if (format === "hex") return { shown: MASK, note };
   const whole = format === "json" ? layOut(text, SHOWN_BYTES + 1).shown : markEdges(text);
   if (whole.length <= SHOWN_BYTES) return { shown: whole, note };

@@ -57,7 +57,7 @@ function needsToken(error, place, repeat) {
   rejectedToken = token.get();
   if (mayTakeFocus(place)) askForToken();
   if (rejectedToken) return "The node rejected this token. Enter the right one under Token.";
-  return "This needs the cluster's token: enter it under Token.";
+  return "This needs your token: enter it under Token. It is in the file “token” in your client folder.";
 }
 
 /** The token field must not take the focus while the user works elsewhere. */

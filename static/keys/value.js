@@ -3,7 +3,7 @@
 import { $, onClick, setText } from "../dom.js";
 import { copyText, download, toBase64 } from "./copy.js";
 import { showExpiry } from "./expiry.js";
-import { editableText, formatsOf, present } from "./formats.js";
+import { editableText, formatsOf, needsMask, present } from "./formats.js";
 import { showLastChange } from "./history.js";
 import { showKey, showText } from "./names.js";
 import { showPart } from "./panel.js";
@@ -20,6 +20,8 @@ const FORMATS = ["text", "json", "hex"];
  */
 let current = null;
 let formats = null;
+/** Whether the user has pressed "Reveal". It applies to one version of one key, while that is shown. */
+let isRevealed = false;
 
 export function startValue(showMessage) {
   for (const format of FORMATS) $(`as-${format}`).addEventListener("change", () => showAs(format));
@@ -37,7 +39,19 @@ export function startValue(showMessage) {
     else copy(formats.text, "Value copied.");
   });
   onClick("download", () => download(current.key, current.bytes));
+  onClick("reveal", () => setRevealed(!isRevealed));
+  addEventListener("hashchange", () => setRevealed(false));
   onRights(offerActions);
+}
+
+function setRevealed(now) {
+  if (now === isRevealed) return;
+  isRevealed = now;
+  showAs(chosenFormat());
+}
+
+function chosenFormat() {
+  return FORMATS.find((format) => $(`as-${format}`).checked);
 }
 
 /** Hides the buttons for what the token may not do with the current key. */
@@ -54,9 +68,10 @@ export function currentItem() {
 
 /** Shows a key. Showing the same key again keeps the format and the scroll position. */
 export function showValue(found) {
-  const chosen = FORMATS.find((format) => $(`as-${format}`).checked);
+  const chosen = chosenFormat();
   const keepsFormat = current?.key === found.key && current.bytes !== undefined && chosen !== formats.best;
   const scrolled = current?.key === found.key ? $("value-text").scrollTop : 0;
+  isRevealed &&= current.key === found.key && current.revision === found.revision;
   current = found;
   formats = formatsOf(found.bytes);
   showKey($("value-title"), found.key);
@@ -89,7 +104,9 @@ function showAs(format) {
   $("value-text").classList.toggle("hex", format === "hex");
   $("value-text").hidden = isEmpty;
   followSwitch($("value-text"), () => {
-    const { shown, note } = present(key, formats, format);
+    const { shown, note } = present(key, formats, format, isRevealed);
+    $("reveal").hidden = isEmpty || !needsMask(key, formats);
+    setText("reveal", isRevealed ? "Hide" : "Reveal");
     showText($("value-text"), shown);
     setText("value-hint", isEmpty ? "The value is empty." : note);
   });
@@ -97,6 +114,7 @@ function showAs(format) {
 }
 
 export function showNoValue(key, text, action) {
+  setRevealed(false);
   current = { key };
   showKey($("no-value-title"), key);
   setText("no-value-text", text);
@@ -106,6 +124,7 @@ export function showNoValue(key, text, action) {
 }
 
 export function showNoKey() {
+  setRevealed(false);
   current = null;
   showPart("no-key");
 }

@@ -36,7 +36,7 @@ async def open_with(browser: Browser, cluster: Cluster, **fields: object) -> Key
     url = dashboard_url(cluster, cluster.others(cluster.leader())[0]).removesuffix("#cluster")
     keys = await KeysPage.open_at(browser, url)
     keys.page.expect_errors("status of 401")
-    await keys.page.until_text("tree-message", "needs the cluster's token")
+    await keys.page.until_text("tree-message", "needs your token")
     await keys.enter_token(token)
     return keys
 

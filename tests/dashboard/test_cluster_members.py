@@ -155,7 +155,7 @@ async def test_the_page_asks_for_a_missing_token(browser: Browser, make_nodes: C
     page = await open_cluster(browser, nodes)
     await click_on_card(page, "Make node2 the leader")
     await page.click("confirm-apply")
-    await page.until_text("members-message", "This needs the cluster's token")
+    await page.until_text("members-message", "This needs your token")
     assert await page.evaluate("document.getElementById('token-box').open")
     assert await page.focused() == "token"
     await page.fill("token", "secret")

@@ -138,7 +138,7 @@ async def test_a_late_request_for_the_token_does_not_move_the_focus(browser: Bro
     response = await begin_in_background(page, nodes, "Remove node2 from the cluster")
     await page.evaluate("document.getElementById('to-keys').focus()")
     response.errback(Code.UNAUTHORIZED("A token is needed."))
-    await page.until_text("members-message", "Remove node2: This needs the cluster's token")
+    await page.until_text("members-message", "Remove node2: This needs your token")
     assert await page.focused() == "to-keys"
     page.expect_errors("status of 401")
 

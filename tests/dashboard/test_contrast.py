@@ -127,9 +127,7 @@ async def test_the_cluster_and_its_dialogs_are_readable(
     await page.until("document.querySelector('#changes li') !== null")
     await open_details(page)
     await page.evaluate("document.getElementById('token-box').open = true")
-    await assert_readable(
-        page, "At risk · Survives no further failure", "node1", "1,200", "Make leader…", "Bearer token"
-    )
+    await assert_readable(page, "At risk · Survives no further failure", "node1", "1,200", "Make leader…", "Your token")
     degraded.down.add("node2")
     await page.until("document.getElementById('banner-title').textContent === 'Quorum lost'")
     await assert_readable(page, "Quorum lost", "cloudctl recover")

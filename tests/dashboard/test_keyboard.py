@@ -171,7 +171,7 @@ async def test_the_token_is_entered_with_the_keyboard(browser: Browser, nodes: F
     await page.until(is_open)
     assert await tab(page) == "token"
     await page.press("Enter")
-    await page.until("document.getElementById('token-hint').textContent.startsWith('Enter the token: the value')")
+    await page.until("document.getElementById('token-hint').textContent.startsWith('Enter your token. If you')")
     assert await visible_focus(page) == "token"
     await page.press("Escape")
     await page.until(f"!{is_open}")

@@ -193,7 +193,7 @@ async def test_the_page_follows_changes_with_a_token(browser: Browser, make_node
     nodes.put("a")
     keys = await KeysPage.open_at(browser, nodes.url())
     keys.page.expect_errors("status of 401")
-    await keys.message("This needs the cluster's token", "tree-message")
+    await keys.message("This needs your token", "tree-message")
     await keys.page.fill("token", "secret")
     await keys.page.press("Enter")
     await keys.page.until(FOLLOWING)

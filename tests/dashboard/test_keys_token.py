@@ -24,7 +24,7 @@ async def test_the_token_is_asked_for_kept_in_the_tab_and_forgotten(
     page = keys.page
     page.expect_errors(UNAUTHORIZED)
     before = await page.text("token-state")
-    assert "enter it under Token" in await keys.create("k", "v", "This needs the cluster's token")
+    assert "enter it under Token" in await keys.create("k", "v", "This needs your token")
     assert await page.focused() == "token"
     await page.fill("token", "wrong")
     await page.press("Enter")
@@ -53,7 +53,7 @@ INVALID_TOKENS = {
     "s\u00e9cret": "A token has only printable ASCII characters. Copy it again.",
     "sec\u200bret": "A token has only printable ASCII",
     "x" * (MAX_TOKEN_BYTES + 1): "A token has at most 4,096 characters",
-    "  ": "Enter the token: the value",
+    "  ": "Enter your token. If you",
 }
 """Texts that cannot be a token, and their messages."""
 
@@ -262,7 +262,7 @@ async def test_a_late_rejection_of_a_search_does_not_move_the_focus_from_the_edi
     await requests.until_held()
     await keys.page.click("new-key")
     await requests.release()
-    await keys.message("This needs the cluster's token", "tree-message")
+    await keys.message("This needs your token", "tree-message")
     assert await keys.page.focused() == "key"
 
 
@@ -295,7 +295,7 @@ async def test_a_rejected_request_for_a_key_does_not_move_the_focus_from_the_sea
     await requests.until_held()
     await keys.page.evaluate(f"document.activeElement.blur(); document.getElementById('{focused}')?.focus()")
     await requests.release()
-    await keys.message("This needs the cluster's token")
+    await keys.message("This needs your token")
     assert await keys.page.focused() == then
 
 

@@ -97,7 +97,7 @@ async def test_the_token_works_through_a_follower(browser: Browser, cluster: Clu
     keys = await open_keys(browser, cluster, served)
     page = keys.page
     page.expect_errors(UNAUTHORIZED)
-    await keys.create("with/token", "v", "This needs the cluster's token")
+    await keys.create("with/token", "v", "This needs your token")
     assert await page.focused() == "token"
     for token, expected in (("wrong", "The node rejected this token"), (TOKEN, "Created at revision")):
         assert cluster.members[other].ask("GET", "/kv/with%2Ftoken").status == 404

@@ -52,7 +52,7 @@ async def test_the_cluster_works_with_a_screen_reader(
     await page.evaluate("document.getElementById('token-box').open = true")
     announced = ("live-text", "banner-title", "banner-text", "members-message", "announced-changes")
     buttons = ("Remove node1 from the cluster", "Make node2 the leader", "Dashboard of node3", "Add a node…")
-    await assert_readable(page, "Cluster", "Bearer token", "Elections and members", *buttons, announced=announced)
+    await assert_readable(page, "Cluster", "Your token", "Elections and members", *buttons, announced=announced)
     await page.click("add")
     await assert_dialog(
         page, "add-dialog", "Add a node", "Node id", "Raft address", "Learner: has a copy of the data, but no vote"

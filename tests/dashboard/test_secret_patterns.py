@@ -1,62 +1,13 @@
-"""Which names and which parts of values count as secret. The tests call the page's own functions."""
+"""Which parts of a value count as secret. The test calls the page's own functions."""
 
 import json
 
+import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 
-SECRET_KEYS = [
-    "db/password",
-    "shop/DB_PASSWORD",
-    "PGPASSWORD",
-    "db.passwd",
-    "db/pass",
-    "MYSQL_PWD",
-    "db/password-old",
-    "db/password/primary",
-    "oauth/clientSecret",
-    "SECRET_KEY_BASE",
-    "github_token2",
-    "stripe/APIKey",
-    "STRIPE_KEY",
-    "tls/key",
-    "tls/server.key",
-    "aws/credentials.json",
-    "shop/secrets/stripe",
-    "api_keys/ann",
-    "STRIPE_KEY_LIVE",
-    "TS_AUTHKEY",
-    "APP_KEYS",
-    "ACCOUNTKEY",
-    "ADMINPASS",
-    "SSHPASS",
-    "ldap/bindpw",
-    "rootpw",
-    "db/pass/prod",
-    "deploy/id_ed25519",
-]
-PLAIN_KEYS = [
-    "db/host",
-    "key",
-    "monkey",
-    "cache/bypass",
-    "passengers",
-    "author",
-    "auth/url",
-    "secretary",
-    "tokenizer",
-    "token-service/port",
-    "token_ttl",
-    "password_min_length",
-    "ssh/public_key",
-    "PUBLIC_KEY_LIVE",
-    "deploy/id_rsa.pub",
-    "compass/port",
-    "rollout/shop/lock",
-    "rollout/secrets/lock/failed/token-server-1a2b",
-]
 VALUES = [
     "postgres://ann:«hunter2»@db:5432/shop",
     "redis://:«hunter2»@cache",
@@ -86,6 +37,13 @@ VALUES = [
     "<user>ann</user><dbPassword>«hunter2»</dbPassword>",
     "--db-password «hunter2» --port 1",
     "Bearer «abc.def-ghi»",
+    "«ghp_0123456789abcdefghij»",
+    "--header «glpat-0123456789-abcdefghi» --port 1",
+    "ghp_short",
+    # One secret lies inside another, or two overlap. The mask must cover both.
+    "password=«postgres://ann:hunter2@db/shop and more»",
+    '{"token": "«Bearer abcdefghij, and the rest»", "port": 1}',
+    "--password «ann:hunter2@db» --port 1",
     "--no-password --port 1",
     "actions/checkout@v4",
     "postgres://ann@db:5432/shop",
@@ -98,16 +56,7 @@ VALUES = [
 """What must be masked stands between « and »."""
 
 
-@pytest_twisted.ensureDeferred
-async def test_names_that_suggest_a_secret(browser: Browser, nodes: FakeNodes) -> None:
-    page = await browser.open(nodes.url())
-    keys = json.dumps(SECRET_KEYS + PLAIN_KEYS)
-    found = await page.evaluate(
-        f"import('/static/values/secrets.js').then((module) => {keys}.filter(module.isSecretKey))"
-    )
-    assert found == SECRET_KEYS
-
-
+@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_secrets_within_values(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())

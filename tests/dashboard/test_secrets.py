@@ -1,4 +1,4 @@
-"""Secrets stay off the screen until the switch is on, and a mask is never saved."""
+"""Secrets stay off the screen until the user asks for them, and a mask is never saved."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,17 +8,16 @@ import pytest_twisted
 
 from tests.dashboard.browser import Browser, Page
 from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.real_node import labelled, node_with_token, open_view, send, stored, until_diff
 from tests.support.cluster import Node
 
 MASK = "•" * 8
-OLD, NEW = "OLDxyzzy", "NEWxyzzy"
+OLD, NEW, OTHER = "OLDxyzzy", "NEWxyzzy", "OTHERxyzzy"
 URL = "postgres://ann:{}@db/shop"
 EVERYTHING = """[document.documentElement.outerHTML, document.body.textContent,
     ...[...document.querySelectorAll("input, textarea")].map((field) => field.value)].join()"""
 """The text, the fields and all attributes, such as tooltips. It includes the views that are hidden."""
-TYPES_DOTS = "getComputedStyle(document.getElementById('value')).webkitTextSecurity === 'disc'"
 
 
 @pytest.fixture
@@ -92,30 +91,75 @@ async def test_a_masked_value_is_copied_and_kept_and_its_mask_is_refused(browser
     await keys.click("copy-value", "Value copied")
     assert await page.evaluate("copied") == URL.format(OLD)
     await page.click("edit")
-    await assert_hidden(page)
-    await page.press("Enter")
     await keys.click("save", "Saved")
+    await assert_hidden(page)
     await keys.edit(await keys.value(), f"Not saved: {MASK} is a mask")
     assert nodes.record("url").value == URL.format(OLD).encode()
 
 
+@pytest.mark.parametrize(
+    ("key", "form"), [("password", "{}"), ("url", URL), ("conf.yaml", "host: db1\npassword: {}\n")]
+)
 @pytest_twisted.ensureDeferred
-async def test_the_editor_follows_the_switch_and_keeps_what_was_typed(browser: Browser, nodes: FakeNodes) -> None:
-    nodes.put("password", OLD.encode())
-    keys = await KeysPage.open_key(browser, nodes, "password")
+async def test_the_editor_has_the_real_text_of_its_value_and_of_no_other(
+    browser: Browser, nodes: FakeNodes, key: str, form: str
+) -> None:
+    nodes.put("api_key", OTHER.encode())
+    nodes.put(key, form.format(OLD).encode())
+    keys = await KeysPage.open_key(browser, nodes, key)
     page = keys.page
     await page.click("edit")
-    for text in (OLD, ""):
-        await page.click("show-secrets")
-        assert await keys.editor_text() == text
-    await page.fill("value", NEW)
-    for has_dots in (True, False, True):
-        assert await page.evaluate(TYPES_DOTS) == has_dots
-        await page.click("show-secrets")
-    await keys.click("save", "Saved")
-    assert nodes.record("password").value == NEW.encode()
-    await keys.edit("")
-    assert nodes.record("password").value == b""
+    assert await keys.editor_text() == form.format(OLD)
+    assert OTHER not in await page.evaluate(EVERYTHING)
+    await page.click("cancel")
+    await assert_hidden(page)
+    await keys.edit(form.format(NEW))
+    assert nodes.record(key).value == form.format(NEW).encode()
+    await assert_hidden(page)
+
+
+async def open_revealed(browser: Browser, nodes: FakeNodes) -> KeysPage:
+    nodes.put("api_key", OTHER.encode())
+    nodes.put("host", b"db1")
+    nodes.put("url", URL.format(OLD).encode())
+    keys = await KeysPage.open_key(browser, nodes, "url")
+    await keys.page.until(FOLLOWING)
+    await keys.page.click("reveal")
+    assert await keys.value() == URL.format(OLD)
+    return keys
+
+
+@pytest_twisted.ensureDeferred
+async def test_reveal_shows_one_value_until_it_is_hidden_again(browser: Browser, nodes: FakeNodes) -> None:
+    keys = await open_revealed(browser, nodes)
+    page = keys.page
+    assert "xyzzy" not in await page.text("tree")
+    assert await page.text("reveal") == "Hide"
+    await page.press("Enter")
+    await assert_hidden(page)
+    await page.click("show-secrets")
+    assert not await keys.is_visible("reveal")
+    await page.click("show-secrets")
+    await keys.select("host")
+    assert not await keys.is_visible("reveal")
+
+
+@pytest.mark.parametrize("event", ["another key", "another view", "a new version", "a delete"])
+@pytest_twisted.ensureDeferred
+async def test_a_revealed_value_is_masked_again(browser: Browser, nodes: FakeNodes, event: str) -> None:
+    keys = await open_revealed(browser, nodes)
+    page = keys.page
+    if event == "another key":
+        await keys.click_row("api_key")
+    elif event == "another view":
+        await page.click("to-cluster")
+    elif event == "a new version":
+        nodes.put("url", URL.format(NEW).encode())
+        nodes.announce("url")
+    else:
+        await keys.delete()
+    await page.until_text("value-text", MASK)
+    await assert_hidden(page)
 
 
 @pytest_twisted.ensureDeferred
@@ -127,7 +171,9 @@ async def test_a_conflict_marks_only_the_secret_that_differs(browser: Browser, n
     nodes.put("env", f"TOKEN={OLD}\nPASSWORD={NEW}".encode())
     await keys.click("save", "Not saved")
     await until_diff(keys.page, "diff", f"PASSWORD={MASK}", f"PASSWORD={MASK}")
-    await assert_shown_only_by_the_switch(keys.page, "diff", OLD, NEW)
+    assert "xyzzy" not in await keys.page.evaluate("document.body.innerText")
+    await keys.page.click("show-secrets")
+    await until_diff(keys.page, "diff", f"PASSWORD={NEW}", f"PASSWORD={OLD}")
     await keys.click("overwrite", "Saved")
     assert nodes.record("env").value == f"TOKEN={OLD}\nPASSWORD={OLD}".encode()
 

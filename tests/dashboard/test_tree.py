@@ -388,7 +388,7 @@ async def test_rejected_reads_are_repeated_with_the_token(
     store(nodes, "a/b", "k")
     keys = await KeysPage.open_at(browser, nodes.url(), "k")
     keys.page.expect_errors("status of 401")
-    await keys.message("This needs the cluster's token", "tree-message")
+    await keys.message("This needs your token", "tree-message")
     await keys.page.fill("token", "secret")
     await keys.page.press("Enter")
     await keys.page.until("!document.getElementById('value-view').hidden")
