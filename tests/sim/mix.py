@@ -117,7 +117,7 @@ class Mix:
 
         def settled(call: Call) -> None:
             self._settled(call)
-            request.is_done |= call.status == "done" or request.attempts == MAX_ATTEMPTS
+            request.is_done |= call.status == "done" or request.attempts >= MAX_ATTEMPTS
             if not request.is_done:
                 node = self._any_node(request.random)
                 self._clients.world.clock.call_in(request.random.uniform(*RETRY_S), self._send, request, node)
