@@ -23,7 +23,11 @@ from tests.sim.planted.patcher import Patcher, bug
 def _with_meta(patcher: Patcher, change) -> None:
     """Change the metadata of snapshots."""
     original = SnapshotTaker._steps
-    patcher.set(SnapshotTaker, "_steps", lambda taker, meta, view: original(taker, change(taker, meta), view))
+
+    def steps(taker, meta, view, interval_bytes):
+        return original(taker, change(taker, meta), view, interval_bytes)
+
+    patcher.set(SnapshotTaker, "_steps", steps)
 
 
 @bug("A snapshot lacks the last key.")

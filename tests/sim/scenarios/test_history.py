@@ -8,12 +8,13 @@ from minicloud.kv.commands import Delete, Edit, Forget, Guard, Put, Rewrite, Set
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import snapshots
+from minicloud.node import log_retention, snapshots
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
 from minicloud.node.settings import HISTORY_SHARE
+from minicloud.raft.messages import AppendEntries, InstallSnapshot
 from minicloud.storage.files import names_in
 from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT
-from tests.sim.stage import ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
+from tests.sim.stage import Traffic, ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
 
 SECRET = b"the password of the database!!"
 WHY = "a note that tells too much"
@@ -43,14 +44,24 @@ def submit(world, command, *attribution):
 
 def has_secret(process):
     """Return whether any file, or the log in memory, has the secret or its note."""
-    files, log = process.disk.files, process.raft.log
-    found = [repr(log.between(log.first_index, log.last_index)).encode()] if log.first_index <= log.last_index else []
+    log = process.raft.log
+    entries = log.between(log.first_index, log.last_index) if log.first_index <= log.last_index else []
+    return shows_secret(repr(entries).encode()) or has_secret_on_disk(process)
+
+
+def has_secret_on_disk(process):
+    files = process.disk.files
+    found = []
     for folder in ("log", "snapshots"):
         for name in names_in(files, folder):
             file = files.open_read(f"{folder}/{name}")
             found.append(bytes(file.read(0, file.size())))
             file.close()
-    return any(trace in each for trace in (SECRET, b64encode(SECRET), WHY.encode()) for each in found)
+    return any(map(shows_secret, found))
+
+
+def shows_secret(data):
+    return any(trace in data for trace in (SECRET, b64encode(SECRET), WHY.encode()))
 
 
 def leak(world):
@@ -199,6 +210,91 @@ def test_a_node_that_was_down_forgets_when_it_is_back():
     world.start("n3")
     world.run(4.0)
     assert not any(map(has_secret, world.up))
+
+
+def begin_slow_transfer(world, monkeypatch):
+    """Let n3 fall behind the leader's log, and start sending it a snapshot that takes about 10 s."""
+    monkeypatch.setattr("minicloud.node.snapshot_transfer.MAX_CHUNK_BYTES", 1000)
+    monkeypatch.setattr("minicloud.node.snapshot_transfer.MAX_CHUNKS_IN_FLIGHT", 1)
+    leader = leader_of(world)
+    world.kill("n3")
+    propose(world, Put("large", b"v" * 30_000))
+    propose(world, Put("k", SECRET))
+    propose(world, Put("k", b"new"))
+    propose(world, Forget("another key"))
+    world.until(lambda: leader.raft.log.base_index == leader.raft.log.last_index, 15.0, "the log is compacted")
+    traffic = Traffic(world)
+    deliver = world.network.script
+
+    def delay_chunks(source, target, message):
+        delay_s = deliver(source, target, message)
+        return 0.25 if isinstance(message, InstallSnapshot) else delay_s
+
+    world.network.script = delay_chunks
+    world.start("n3")
+    world.until(lambda: traffic.messages(InstallSnapshot), 5.0, "the transfer begins")
+    return traffic
+
+
+def snapshots_sent(traffic):
+    return {sent.message.snapshot.index for sent in traffic.messages(InstallSnapshot)}
+
+
+def test_a_follower_catches_up_with_one_snapshot_while_keys_are_forgotten_again_and_again(monkeypatch):
+    world = cluster(snapshot_entries=None, snapshot_trailing_entries=0)
+    leader = leader_of(world)
+    traffic = begin_slow_transfer(world, monkeypatch)
+    late = world.process("n3")
+    taken = set()
+    while late.node.store.applied_index < leader.node.store.applied_index:
+        assert len(snapshots_sent(traffic)) == 1
+        propose(world, Forget("k"))
+        world.run(0.3)
+        taken.add(leader.raft.snapshot.index)
+    assert len(taken) > 2 * log_retention.KEPT_INTERVALS
+    world.run(3.0)
+    assert not any(map(has_secret, world.up))
+    check(world)
+
+
+def test_an_overdue_forget_ends_the_transfer_of_an_older_snapshot(monkeypatch):
+    monkeypatch.setattr(log_retention, "MAX_FORGET_DELAY_S", 4.0)
+    world = cluster(snapshot_entries=None, snapshot_trailing_entries=0)
+    traffic = begin_slow_transfer(world, monkeypatch)
+    propose(world, Forget("k"))
+    world.run(3.5)
+    assert has_secret_on_disk(leader_of(world)), "the snapshot that is being sent"
+    world.run(2.0)
+    assert len(snapshots_sent(traffic)) == 2
+    assert not any(map(has_secret, world.up))
+    check(world)
+
+
+@pytest.mark.parametrize("follower", ["catches up", "stops responding", "stays behind"])
+def test_forgotten_entries_stay_in_memory_only_while_a_follower_may_use_them(monkeypatch, follower):
+    monkeypatch.setattr(log_retention, "STALLED_S", 1.0)
+    monkeypatch.setattr(log_retention, "MAX_FORGET_DELAY_S", 6.0)
+    world = cluster(snapshot_entries=None)
+    leader = leader_of(world)
+    traffic = Traffic(world)
+    held = traffic.hold(AppendEntries, target="n3")
+    propose(world, Put("k", SECRET))
+    propose(world, Put("k", b"new"))
+    propose(world, Forget("k"))
+    world.run(2.0)
+    assert has_secret(leader)
+    assert not has_secret_on_disk(leader)
+
+    if follower == "catches up":
+        held.end()
+    elif follower == "stops responding":
+        world.kill("n3")
+    else:
+        world.run(3.0)
+    world.run(1.5)
+    assert not has_secret(leader)
+    assert bool(snapshots_sent(traffic)) == (follower == "stays behind")
+    check(world)
 
 
 def test_only_watchers_that_would_get_a_forgotten_value_must_start_over():

@@ -1,0 +1,145 @@
+"""Decides which entries the log keeps in memory although a snapshot covers them.
+
+A follower that lags, or that is receiving a snapshot, needs the entries after its position. If the
+leader drops them, the follower needs another snapshot, and under constant load it never catches up.
+
+The entries before a Forget may contain forgotten values. The disk is always cleared of them, see
+``SnapshotTaker``. In memory, they stay only while a follower is catching up on them, and for at most
+MAX_FORGET_DELAY_S.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable
+from typing import NamedTuple
+
+from minicloud.node.gate import Gate
+from minicloud.node.settings import TICK_S, NodeSettings
+from minicloud.raft.progress import Mode, Progress
+
+KEPT_INTERVALS = 4
+"""Limit on the old entries kept for a lagging follower, in snapshot intervals. If a snapshot is due
+every 1,000 entries, the limit is 4,000 entries."""
+
+MAX_TRAILING_BYTES = 16 * 1024 * 1024
+"""Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""
+
+MAX_FORGET_DELAY_S = 180.0
+"""How long after a Forget a follower may still get the entries or a snapshot from before it. The
+manual promises that each node clears its files within five minutes. That leaves the follower two
+minutes to apply the Forget and to take a snapshot of its own."""
+
+STALLED_S = 10.0
+"""A follower that has not responded for this long is no longer catching up. This is much longer than
+an election timeout, because installing a large snapshot may keep the follower busy."""
+
+
+class _SeenForget(NamedTuple):
+    log_index: int
+    seen_s: float
+
+
+class LogRetention:
+    """Tells how far to compact the log in memory, and drops forgotten entries once they are not needed."""
+
+    def __init__(self, settings: NodeSettings, gate: Gate, now: Callable[[], float]) -> None:
+        self._settings = settings
+        self._raft = gate.raft
+        self._tell = gate.tell
+        self._now = now
+        self._recent_forgets: deque[_SeenForget] = deque()
+        """The Forgets of the last MAX_FORGET_DELAY_S, oldest first."""
+        self._overdue_index = 0
+        """Log index of the newest Forget that is older than MAX_FORGET_DELAY_S."""
+        self._covered_index = 0
+        """Log index of the newest Forget that a snapshot of this node covers."""
+
+    # After a snapshot
+
+    def compact_through(self, index: int) -> int:
+        """Return how far to compact the log after a snapshot at ``index`` that the log's growth made due."""
+        raft = self._raft
+        positions = [_position(progress) for node_id, progress in raft.progress.items() if raft.is_active(node_id)]
+        return self._keeping(positions, index, KEPT_INTERVALS * self._entries_since_snapshot(index))
+
+    def compact_early_through(self, index: int, interval_bytes: float) -> int:
+        """Return how far to compact the log after a snapshot at ``index`` that was taken early.
+
+        Repeated Forgets cause a snapshot every few seconds, so the distance from the previous
+        snapshot would be far too small a limit. Use the usual interval instead: a snapshot is
+        normally due after ``interval_bytes`` of log, or after ``snapshot_entries``.
+        """
+        max_count = self._count_within(index, KEPT_INTERVALS * interval_bytes)
+        if self._settings.snapshot_entries is not None:
+            max_count = min(max_count, KEPT_INTERVALS * self._settings.snapshot_entries)
+        max_count = max(max_count, KEPT_INTERVALS * self._entries_since_snapshot(index))
+        return self._keeping(self._catch_up_positions(), index, max_count)
+
+    def _keeping(self, positions: list[int], index: int, max_count: int) -> int:
+        """Return how far to compact, keeping the trailing entries and up to ``max_count`` for followers."""
+        settings = self._settings
+        fitting = self._count_within(index, MAX_TRAILING_BYTES * settings.memory.scale)
+        trailing = min(settings.snapshot_trailing_entries, fitting)
+        needed = index - min(positions, default=index)
+        kept = max(trailing, min(needed, max_count))
+        return max(self._raft.log.base_index, index - kept)
+
+    def _entries_since_snapshot(self, index: int) -> int:
+        previous = self._raft.snapshot
+        return index - (0 if previous is None else previous.index)
+
+    def _count_within(self, index: int, max_bytes: float) -> int:
+        """Return how many of the entries that end at ``index`` fit into ``max_bytes``."""
+        log = self._raft.log
+        later_bytes = log.bytes_after(index)
+        counts = range(1, index - log.base_index + 1)
+        return bisect_right(counts, max_bytes, key=lambda count: log.bytes_after(index - count) - later_bytes)
+
+    def _catch_up_positions(self) -> list[int]:
+        """Return the positions of the followers that have not stalled."""
+        raft = self._raft
+        return [
+            _position(progress)
+            for progress in raft.progress.values()
+            if (raft.tick_count - progress.last_contact_tick) * TICK_S < STALLED_S
+        ]
+
+    # After a Forget
+
+    def forget_applied(self, index: int) -> None:
+        """Record when the Forget at ``index`` was applied. Repeating the call changes nothing."""
+        newest = self._recent_forgets[-1].log_index if self._recent_forgets else self._overdue_index
+        if index > newest:
+            self._recent_forgets.append(_SeenForget(index, self._now()))
+
+    def forget_covered(self, index: int) -> None:
+        """Record that the newest snapshot covers the Forget at ``index``, and drop what may go."""
+        self.forget_applied(index)
+        self._covered_index = max(self._covered_index, index)
+        self.drop_forgotten()
+
+    def drop_forgotten(self) -> None:
+        """Drop the entries from before a Forget that no follower needs, or that are overdue."""
+        if not self._recent_forgets and not self._overdue_index:
+            return
+        raft = self._raft
+        recent = self._recent_forgets
+        while recent and self._now() - recent[0].seen_s >= MAX_FORGET_DELAY_S:
+            self._overdue_index = recent.popleft().log_index
+        overdue_index = min(self._overdue_index, self._covered_index)
+        for node_id, progress in raft.progress.items():
+            if progress.mode is Mode.SNAPSHOT and progress.snapshot_index < overdue_index:
+                # The old snapshot's file is removed only when its transfer ends.
+                self._tell(raft.snapshot_failed, node_id)
+        if raft.log.base_index < self._covered_index:
+            # A follower whose position is already compacted will get the newest snapshot instead.
+            positions = [each for each in self._catch_up_positions() if each >= raft.log.base_index]
+            unneeded_index = min([self._covered_index, *positions])
+            self._tell(raft.compact_log, max(unneeded_index, overdue_index))
+
+
+def _position(progress: Progress) -> int:
+    """Return the index after which a follower needs the entries."""
+    return progress.snapshot_index if progress.mode is Mode.SNAPSHOT else progress.match_index
