@@ -1,18 +1,21 @@
 """The watch buffer, against a plain list of all changes."""
 
+import tracemalloc
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from minicloud.kv import watch_buffer as buffer_module
-from minicloud.kv.records import Change, Record
+from minicloud.kv.packed_changes import MAX_VALUE_BYTES, PackedChanges
+from minicloud.kv.records import Author, Change, ExtraRecord, Record, RecordExtras
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 
 ALL = WatchedKeys("", is_prefix=True)
 
 
 def change(revision, number=0, key="k", value=b"1"):
-    record = None if value is None else Record(value, revision, revision, 1)
+    record = None if value is None else Record(value, revision, 1, version=revision)
     return Change(revision, number, key, "delete" if value is None else "put", record, None)
 
 
@@ -29,6 +32,7 @@ def read(buffer, position, keys=ALL):
 def small_parts(monkeypatch):
     monkeypatch.setattr(buffer_module, "MAX_PART_CHANGES", 4)
     monkeypatch.setattr(buffer_module, "MAX_PART_BYTES", 20)
+    monkeypatch.setattr(buffer_module, "UNPACKED_PARTS", 1)
 
 
 keys = st.sampled_from(["a", "a/b", "a/c", "b", "ä"])
@@ -113,3 +117,87 @@ def test_the_buffer_shares_values_with_the_store():
     written = change(1)
     buffer.add([written])
     assert read(buffer, Position(0))[0].record is written.record
+
+
+@pytest.fixture
+def early_packing(monkeypatch):
+    monkeypatch.setattr(buffer_module, "MAX_PART_CHANGES", 10)
+    monkeypatch.setattr(buffer_module, "UNPACKED_PARTS", 1)
+
+
+def buffer_of(changes):
+    buffer = WatchBuffer(0)
+    for each in changes:
+        buffer.add([each])
+    return buffer
+
+
+@pytest.mark.usefixtures("early_packing")
+@pytest.mark.parametrize(
+    ("record", "is_packed"),
+    [
+        (Record(b"\xff\x00", 2, 1, 3, ttl_ms=4, ttl_revision=5, time_ms=6, author=Author("ä", 7)), True),
+        (Record(b"", 2**63, 1, 2, author=Author(None)), True),
+        (Record(b"a new key", 2, 2, 1), False),
+        (Record(bytes(MAX_VALUE_BYTES + 1), 2, 1, 2), False),
+        (Record(b"too large for MessagePack", 2, 1, 2**70), False),
+        (ExtraRecord(b"", 2, 1, 2, extras=RecordExtras(flags=7)), False),
+    ],
+)
+def test_an_old_change_comes_back_with_all_its_fields(record, is_packed):
+    changes = [change(1), Change(2, 0, "ä/😀", "put", record, 1), *map(change, range(3, 30))]
+    found = read(buffer_of(changes), Position(0))
+    assert found == changes
+    assert (found[1].record is not record) == is_packed
+
+
+@pytest.mark.usefixtures("early_packing")
+@pytest.mark.parametrize("runs_steps", [False, True])
+@pytest.mark.parametrize("packed_later", [False, True])
+def test_forgotten_values_leave_packed_parts(runs_steps, packed_later):
+    changes = [change(n, key="ab"[n % 2], value=b"secret" if n % 2 else b"public") for n in range(1, 51)]
+    count = 8 if packed_later else 50
+    buffer = buffer_of(changes[:count])
+    steps = buffer.forget(WatchedKeys("b", is_prefix=False), lambda each: each.key == "b")
+    later = [change(n, key="a") for n in range(count + 1, 80)]
+    for each in later:
+        buffer.add([each])
+    if runs_steps:
+        list(steps)
+        assert "secret" not in repr(buffer._parts)
+    found = read(buffer, Position(0))
+    assert [each.record for each in found if each.key == "b"] == [None] * (count // 2)
+    assert [each for each in found if each.key == "a"] == changes[1:count:2] + later
+    assert "secret" not in repr(buffer._parts)
+    assert "public" in repr(buffer._parts[0].packed)
+
+
+@pytest.mark.usefixtures("early_packing")
+def test_a_watcher_far_behind_unpacks_one_part_at_a_time_and_only_for_its_keys(monkeypatch):
+    buffer = buffer_of([change(n, key="app/k10") for n in range(1, 100)])
+    unpacked = []
+    unpack = PackedChanges.unpack
+    monkeypatch.setattr(PackedChanges, "unpack", lambda packed: unpacked.append(packed) or unpack(packed))
+    for other in (WatchedKeys("app/k1", is_prefix=False), WatchedKeys("k1", is_prefix=True)):
+        assert read(buffer, Position(0), other) == []
+        list(buffer.forget(other, lambda each: False))
+    assert unpacked == []
+    buffer.after(Position(0), ALL)
+    assert len(unpacked) == 1
+
+
+def test_packing_halves_the_memory_of_small_overwrites(monkeypatch):
+    monkeypatch.setattr(buffer_module, "MAX_PART_CHANGES", 100)
+
+    def bytes_used(unpacked_parts):
+        monkeypatch.setattr(buffer_module, "UNPACKED_PARTS", unpacked_parts)
+        tracemalloc.start()
+        try:
+            buffer = buffer_of(change(n, key=f"app/{n % 50}", value=b"%20d" % n) for n in range(1, 3001))
+            assert len(buffer) == 3000
+            current, _peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        return current
+
+    assert bytes_used(unpacked_parts=1) < bytes_used(unpacked_parts=30) / 2
