@@ -29,6 +29,8 @@ FIRST_HOSTS = list(FIRST_MACHINES.values())
 
 ALIAS = "kv.example.com"
 
+DECRYPT = "age --decrypt --identity backup.key minicloud-Mon.ndjson.age"
+
 CURL_OPTIONS = "--cacert $MINICLOUD_CLIENT/ca.pem --oauth2-bearer $(cat $MINICLOUD_CLIENT/token)"
 
 _COPY = re.compile(r"^(?P<folder>\S+/node\d): copy (?P<files>.+?) to (?P<host>[\d.]*\d)[,.]", re.MULTILINE)
@@ -150,7 +152,9 @@ def set_up(operator: Operator) -> str:
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
     operator.follow("token create backup")
     assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
-    back_up = command_in(operator.read("backup --all /var/backups/").block.text).replace("/var/backups/", "")
+    operator.follow("age-keygen")
+    operator.run(operator.read("install configs/backup.sh").block.text.replace("/opt/minicloud/bin/", ""))
+    back_up = "./" + command_in(operator.read("minicloud-backup backup-client").block.text).replace("/var/backups/", "")
 
     (job,) = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
     ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
@@ -244,7 +248,7 @@ def change(operator: Operator) -> list[str]:
 def restore(operator: Operator) -> None:
     applications = operator.applications
     applications.check("not-in-backup")
-    operator.run("cloudctl restore minicloud-Mon.ndjson --yes")
+    operator.run(f"{DECRYPT} | cloudctl restore - --yes")
     for name in ("run", "watch", "mirror"):
         applications.wait_for_value(name, "renewed")
     assert "The lock was lost" in applications.wait_for_end("lock")
@@ -263,7 +267,7 @@ def rebuild(operator: Operator, back_up: str) -> None:
     operator.start(*hosts)
     operator.wait_for(hosts)
     assert "token" in operator.applications.wait_for_end("watch")
-    restored = operator.run(operator.read("restore minicloud-Mon.ndjson --all").block.text.strip() + " --yes")
+    restored = operator.follow(f"{DECRYPT} | cloudctl restore - --all")
     assert "These tokens work again: ann, backup, shop-2." in restored
     assert "The lock was lost" in operator.applications.wait_for_end("lock")
     operator.applications.start("watch", "lock")
@@ -280,6 +284,8 @@ def rebuild(operator: Operator, back_up: str) -> None:
 def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(tmp_path: Path) -> None:
     if not in_namespaces():
         pytest.skip("this system has no network namespaces (unshare)")
+    if shutil.which("age") is None:
+        pytest.skip("age is not installed")
     assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "production"}
     with terminal_in(tmp_path) as terminal:
         operator = Operator(terminal)
@@ -290,11 +296,11 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and
         hosts = change(operator)
 
         operator.run(back_up)
-        (backup,) = tmp_path.glob("minicloud-*.ndjson")
-        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7 + len(KEYS) + 1, (
+        (backup,) = tmp_path.glob("minicloud-*.ndjson.age")
+        backup.rename(tmp_path / "minicloud-Mon.ndjson.age")
+        assert json.loads(operator.run(DECRYPT).splitlines()[0])["keys"] == 7 + len(KEYS) + 1, (
             "the operator's keys, the applications', and the lock"
         )
-        backup.rename(tmp_path / "minicloud-Mon.ndjson")
         restore(operator)
         for host in hosts:
             operator.stop(host, "KILL")
