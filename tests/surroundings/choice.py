@@ -14,6 +14,7 @@ MORE_JOBS = "tests/surroundings/more_jobs.md"
 
 OTHER_GUIDES = {
     "docs/production.md": "Its commands set up the machines of a cluster.",
+    "docs/passwords.md": "It needs a cluster from init, three instances and typed input.",
     "docs/deployment.md": "Its commands set up the machines of a cluster.",
     "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
     "docs/benchmarks.md": "The benchmark starts its own clusters.",
