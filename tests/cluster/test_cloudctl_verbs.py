@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from minicloud.cli.commands.lock import LOCK_DELAY_S
 from tests.support.cloudctl_cluster import Cluster
 from tests.support.cluster import cluster_in
 from tests.support.person import CTRL_C, Person
@@ -246,9 +247,9 @@ def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(cluster: Clust
     with Running(cluster, server, "lock", "test/killed", *once, *program(WAIT)) as lock:
         assert lock.line() == "runs"
         lock.kill()
-    for name in ("test/ended", "test/killed"):
+    for name, most_s in (("test/ended", 3600), ("test/killed", 3600 + LOCK_DELAY_S)):
         assert cloudctl("lock", name, *once, *program("print('never')"), status=4) == ""
-        assert 3000 < float(json.loads(cloudctl("get", name, "-o", "json"))["expires_in"].removesuffix("s")) <= 3600
+        assert 3000 < float(json.loads(cloudctl("get", name, "-o", "json"))["expires_in"].removesuffix("s")) <= most_s
 
 
 @pytest.mark.thorough
