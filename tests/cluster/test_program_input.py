@@ -112,6 +112,19 @@ def test_a_batch_file_gets_its_arguments(cloudctl: Cloudctl, batch_file: str, co
 
 @windows
 @in_each_command
+def test_a_parenthesis_does_not_end_a_block_of_a_batch_file(cloudctl: Cloudctl, batch_file: str, command: str) -> None:
+    """The Azure CLI's ``az.cmd`` has this form."""
+    Path(batch_file).write_text(
+        f'@echo off\nif exist show.py (\n  "{sys.executable}" show.py %*\n) else (\n  exit 1\n)\n'
+    )
+    arguments = ["length(@)", ")", "(a", "a (b)", "(a)\\", '{"a":"f(x)"}', "last"]
+    done = cloudctl(*command.split(), "--", batch_file, *arguments)
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout) == arguments
+
+
+@windows
+@in_each_command
 def test_a_batch_file_does_not_start_with_other_arguments(cloudctl: Cloudctl, batch_file: str, command: str) -> None:
     done = cloudctl(*command.split(), "--", batch_file, "%PATH%")
     assert (done.returncode, done.stdout) == (2, "")

@@ -65,6 +65,77 @@ def test_what_cmd_would_act_on_is_quoted(program: list[str], line: str) -> None:
     assert command_line(program, []) == line
 
 
+def line_for(script: str, *arguments: str) -> str:
+    """Return the arguments as they are written for a batch file with this text."""
+    Path("tool.cmd").write_text(script, newline="\r\n")
+    return command_line(["tool.cmd", *arguments], []).removeprefix("tool.cmd ")
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        '@IF EXIST "%~dp0\\..\\python.exe" (\n  "%~dp0\\..\\python.exe" -m tool %*\n) ELSE (\n  exit /b 1\n)',
+        "if not defined A (echo no) else (tool %*)",
+        'if /i "%A%"=="b c" if %B% geq 2 (tool %1)',
+        'if errorlevel 1 (\n  rem (a comment)\n  echo ^) ")"\n  tool %*\n)',
+        "for %%a in (%*) do echo %%a",
+        "for /f %%a in ('where tool') do (%%a %*)",
+        "cd tools && (tool %*)",
+        ":next\nshift\n(tool %2)",
+        "set ARGS=%*\nset ALL=-v %args%\n(tool %ALL%)",
+        "call other %*",
+        '@"%~dp0my tools\\other.cmd" %*',
+    ],
+)
+def test_a_parenthesis_that_would_end_a_block_is_quoted(script: str) -> None:
+    assert line_for(script, "length(@)", "(a", "b") == '"length(@)" (a b'
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "echo %1",
+        "echo Running (%*)",
+        "if exist a echo (%1)",
+        "if exist a (\n  set A=1\n)\necho %*",
+        "rem (\n:: (\necho %1",
+        'if "%1"=="" (echo none)',
+        '(tool "%1")',
+        '(tool "%~1")',
+        "(tool %2)\necho %1",
+        "(echo 100%%1 %~dp0)\necho %1",
+        'set A=%1\n(tool "%A%")',
+        "call :show %1\n:show\necho %1",
+        "tool %*\nexit /b\n:log\n(echo %~1)",
+        "echo usage: tool.cmd %1",
+    ],
+)
+def test_any_other_parenthesis_stays_unquoted(script: str) -> None:
+    assert line_for(script, "length(@)") == "length(@)"
+
+
+def test_a_parenthesis_beside_quotes_is_refused_only_if_it_ends_a_block() -> None:
+    assert line_for("(tool %*)", '{"a":"f(x)"}') == r"{\"a\":\"f(x)\"}"
+    assert line_for("tool %*", 'f("x")') == r"f(\"x\")"
+    assert line_for("call other %*", 'f("x")') == r"f(\"x\")"
+
+
+@pytest.mark.parametrize(
+    ("script", "arguments"),
+    [
+        ("(tool %*)", ["a", 'secret("x")']),
+        ("(tool %*)", ['5"', "secret (x)"]),
+        ("(tool %~2)", ["a", "secret(x)"]),
+        ('(tool "%2")', ["a", "secret (x)"]),
+        ('(if "%2"=="" tool %*)', ["a", "secret(x)"]),
+    ],
+)
+def test_a_parenthesis_that_no_quotes_protect_is_refused(script: str, arguments: list[str]) -> None:
+    with pytest.raises(UnsafeArgument, match="argument 2 for the end of a block") as caught:
+        line_for(script, *arguments)
+    assert "secret" not in caught.value.message
+
+
 @pytest.mark.parametrize(
     ("program", "reason"),
     [
