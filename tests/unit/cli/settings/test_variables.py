@@ -123,3 +123,76 @@ def test_names_that_differ_in_case_are_refused_on_windows(values: dict, monkeypa
     monkeypatch.setattr(names, "NAMES_IGNORE_CASE", True)
     with pytest.raises(InvalidSettings, match=r"'a/Host' and './host' both give host"):
         variables(values, keeps_names=True)
+
+
+DOTNET = {"expands_lists": True, "keeps_names": True}
+"""The options ``--expand-lists --keep-names``."""
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        ('["a", "é"]', {"L__0": "a", "L__1": "é"}),
+        (
+            " [1.10, 1e400, -0, true, null]\n",
+            {"L__0": "1.10", "L__1": "1e400", "L__2": "-0", "L__3": "true", "L__4": ""},
+        ),
+        ('[{"Path": "/", "Limit": {"Per": 7}}]', {"L__0__Path": "/", "L__0__Limit__Per": "7"}),
+        ('[[1, 2], {"In": [3]}]', {"L__0__0": "1", "L__0__1": "2", "L__1__In__0": "3"}),
+        ('["[1]"]', {"L__0": "[1]"}),
+        ("[[], {}, 1]", {"L__2": "1"}),
+        ("[]", {}),
+    ],
+)
+def test_each_item_of_a_list_becomes_a_variable(value: str, expected: dict[str, str]) -> None:
+    values = {"shop/": {"shop/L": value.encode()}}
+    assert variables(values, **DOTNET) == expected
+    assert variables(values, keeps_names=True) == {"L": value}
+
+
+@pytest.mark.parametrize("value", ["[::1]:80", "[1] and more", "[a, b]", '{"a": [1]}', '"[1]"', "7", ""])
+def test_values_that_are_not_lists_stay_as_they_are(value: str) -> None:
+    assert variables({"shop/": {"shop/L": value.encode()}}, **DOTNET) == {"L": value}
+
+
+def test_the_names_of_items_are_converted_like_keys() -> None:
+    values = {"shop/": {"shop/db/hosts": b'[{"max-size": 1}]'}}
+    assert variables(values, expands_lists=True, name_prefix="App_") == {"App_DB_HOSTS_0_MAX_SIZE": "1"}
+
+
+@pytest.mark.parametrize(
+    ("override", "expected"),
+    [
+        ({"b/L": b'["x"]'}, {"L__0": "x"}),
+        ({"b/L": b"[]"}, {}),
+        ({"b/L": b"text"}, {"L": "text"}),
+        ({"b/L/1": b"x"}, {"L__0": "a", "L__1": "x"}),
+    ],
+)
+def test_a_later_prefix_overrides_a_whole_list_or_one_item(override: dict[str, bytes], expected: dict) -> None:
+    assert variables({"a/": {"a/L": b'["a", "b"]'}, "b/": override}, **DOTNET) == expected
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ({"shop/L": b'["secret"]', "shop/L/0": b"secret"}, "'shop/L/0': this key and 'shop/L' both give L__0"),
+        ({"shop/L": b'[{"a": "secret", "a": 2}]'}, "'shop/L': two fields of the list give L__0__a"),
+        ({"shop/L": b'[{"a=b": "secret"}]'}, "'shop/L': the name of a variable cannot have '='"),
+        ({"shop/L": '[{"é": "secret"}]'.encode()}, "'shop/L': the name of a variable has only ASCII"),
+        ({"shop/L": rb'["secret\u0000"]'}, "'shop/L': the value has a NUL byte"),
+        ({"shop/L": rb'["secret\ud800"]'}, "'shop/L': the item L__0 is not valid Unicode"),
+        ({"shop/L": b'["%b"]' % b"secret".ljust(MAX_LENGTH)}, "'shop/L': the value is too large"),
+        ({"shop/L": b"[" * 200_000 + b"]" * 200_000}, "'shop/L': the list is nested too deeply"),
+        ({"shop/L": b'[{"%b": [%b0]}]' % (b"a" * 500_000, b"0," * 200_000)}, "'shop/L': the list is too large"),
+        ({"shop/LD": b'["secret"]'}, "--allow LD__0"),
+    ],
+)
+def test_the_rules_for_names_and_values_apply_to_items(values: dict[str, bytes], reason: str) -> None:
+    assert reason in refusal(values, **DOTNET)
+
+
+def test_fields_that_differ_in_case_are_refused_on_windows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(names, "NAMES_IGNORE_CASE", True)
+    with pytest.raises(InvalidSettings, match="both give L__0__a, since Windows ignores case"):
+        variables({"shop/": {"shop/L": b'[{"A": 1, "a": 2}]'}}, **DOTNET)
