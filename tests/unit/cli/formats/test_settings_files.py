@@ -200,3 +200,14 @@ def test_an_export_refuses_a_kept_name_that_a_shell_cannot_read(network: Network
     done = cloudctl("export", "app/", "--format", "env", "--as-variables", "--keep-names")
     assert (done.status, done.out) == (1, b"")
     assert f"{key!r}: a shell cannot read" in done.err
+
+
+def test_an_export_can_expand_lists(network: Network, cloudctl: Cloudctl) -> None:
+    as_variables = ("export", "app/", "--format", "env", "--as-variables", "--keep-names", "--expand-lists")
+    serve(network, {"key": "app/Rules", "value": '[{"Path": "/a b"}, 7]'})
+    assert cloudctl(*as_variables).out == b"Rules__0__Path='/a b'\nRules__1=7\n"
+    assert cloudctl("export", "app/", "--format", "env", "--expand-lists").status == 2
+    serve(network, {"key": "app/Rules", "value": '[{"log-level": 1}]'})
+    done = cloudctl(*as_variables)
+    assert (done.status, done.out) == (1, b"")
+    assert "'app/Rules': a shell cannot read the name Rules__0__log-level" in done.err
