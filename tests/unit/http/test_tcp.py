@@ -114,15 +114,60 @@ async def test_a_client_that_ends_its_side_of_tls_gets_its_response(port):
     client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
     with client:
         client.sendall(encode_request("GET", "/late"))
-        client.setblocking(False)
-        with pytest.raises(ssl.SSLWantReadError):
-            client.unwrap()  # sends close_notify
-        client.settimeout(20)
+        send_close_notify(client)
         await until(lambda: any(each.is_half_closed for each in port.server.connections), "the server notices it")
         late.callback(Response(200, b"late"))
         (response,), _ = parse_responses(await deferToThread(client.recv, 65536), [])
         await until(lambda: not port.server.connections, "the connection is closed")
     assert response.body == b"late"
+
+
+def send_close_notify(client):
+    client.setblocking(False)
+    with pytest.raises(ssl.SSLWantReadError):
+        client.unwrap()
+    client.settimeout(20)
+
+
+@pytest.mark.parametrize("port", ["tls"], indirect=True)
+@pytest.mark.parametrize("has_begun", [True, False])
+@pytest_twisted.ensureDeferred
+async def test_an_endless_stream_answers_a_close_notify_with_nothing_but_its_own(port, has_begun):
+    streams = []
+    watch = StreamedResponse(200, begin=streams.append, filler=b" ")
+    late = Deferred()
+    port.echo.routes[b"/watch"] = lambda request: watch if has_begun else late
+    client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
+    with client:
+        client.sendall(encode_request("GET", "/watch"))
+        if has_begun:
+            assert (await deferToThread(client.recv, 65536)).startswith(b"HTTP/1.1 200")
+        send_close_notify(client)
+        if not has_begun:
+            await until(lambda: any(each.is_half_closed for each in port.server.connections), "the server notices it")
+            late.callback(watch)
+        await deferToThread(client.unwrap)  # raises if data arrives before the server's close_notify
+        await until(lambda: not port.server.connections, "the connection is closed")
+    assert len(streams) == has_begun
+
+
+@pytest.mark.parametrize("port", ["tls"], indirect=True)
+@pytest_twisted.ensureDeferred
+async def test_a_finite_stream_goes_on_after_a_close_notify(port):
+    streams = []
+    port.echo.routes[b"/export"] = lambda request: StreamedResponse(200, begin=streams.append)
+    client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
+    with client:
+        client.sendall(encode_request("GET", "/export"))
+        await deferToThread(client.recv, 65536)
+        (stream,) = streams
+        stream.has_end = True
+        send_close_notify(client)
+        await until(lambda: any(each.is_half_closed for each in port.server.connections), "the server notices it")
+        stream.write(b"rest")
+        assert await deferToThread(client.recv, 65536) == b"4\r\nrest\r\n"
+        stream.end()
+        await until(lambda: not port.server.connections, "the connection is closed")
 
 
 @pytest.mark.parametrize("target", ["/waits", "/silent"])
