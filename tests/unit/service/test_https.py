@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from OpenSSL import SSL
 from twisted.internet.protocol import Factory, Protocol
@@ -14,9 +15,11 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 
 from minicloud.common.errors import StartError
+from minicloud.common.tls.files import check_key
 from minicloud.common.tls.session import TlsSession
 from minicloud.config import TlsSettings
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
+from tests.releases.tls.setups import Leaf, Setup, write_files
 from tests.support.certificates import Authority
 
 
@@ -76,6 +79,44 @@ def test_a_key_of_another_type_than_the_certificate_is_rejected(tmp_path: Path) 
     pem, pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
     key.write_bytes(Ed25519PrivateKey.generate().private_bytes(pem, pkcs8, serialization.NoEncryption()))
     assert error_of(TlsSettings(cert=cert, key=key)).startswith("tls.key: expected the private key of the")
+
+
+def test_an_rsa_key_of_another_certificate_is_rejected(tmp_path: Path) -> None:
+    own = write_files(tmp_path / "own", Setup(own=Leaf(key="RSA-2048")))
+    other = write_files(tmp_path / "other", Setup(own=Leaf(key="RSA-2048", common_name="another node")))
+    assert server_tls(TlsSettings(cert=own.cert, key=own.key)) is not None
+    assert error_of(TlsSettings(cert=own.cert, key=other.key)).startswith("tls.key: expected the private key of the")
+
+
+def write_rsa_key(path: Path, p: int, q: int, corrupt: str = "") -> str:
+    """Write the key with these factors. ``corrupt`` names a number of the key that is to be wrong."""
+    d = pow(65537, -1, (p - 1) * (q - 1))
+    numbers = {"d": d, "dmp1": d % (p - 1), "dmq1": d % (q - 1), "iqmp": pow(q, -1, p)}
+    if corrupt:
+        numbers[corrupt] += 2
+    key = rsa.RSAPrivateNumbers(p, q, **numbers, public_numbers=rsa.RSAPublicNumbers(65537, p * q))
+    pem = key.private_key(unsafe_skip_rsa_key_validation=True).private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    path.write_bytes(pem)
+    return str(path)
+
+
+PRIMES = (2**521 - 1, 2**607 - 1)
+
+
+def test_the_factors_of_an_rsa_key_are_not_tested_for_primality(tmp_path: Path) -> None:
+    """That test would block a node for a large part of an election timeout."""
+    path = write_rsa_key(tmp_path / "key.pem", PRIMES[0], 3 * PRIMES[1])
+    with pytest.raises(ValueError, match="Invalid private key"):
+        serialization.load_pem_private_key(Path(path).read_bytes(), None)
+    check_key(path)
+
+
+@pytest.mark.parametrize("number", ["d", "dmp1", "dmq1", "iqmp"])
+def test_a_corrupt_rsa_key_is_rejected(tmp_path: Path, number: str) -> None:
+    with pytest.raises(ValueError, match="corrupt"):
+        check_key(write_rsa_key(tmp_path / "key.pem", *PRIMES, corrupt=number))
 
 
 def test_a_key_with_a_passphrase_is_rejected_without_a_prompt(tmp_path: Path) -> None:
