@@ -1,4 +1,4 @@
-"""What TLS accepts and refuses, in release 0.6 and ever since.
+"""What TLS accepts and refuses. The nodes, ``cloudctl`` and the three clients share one policy.
 
 A cell has words of the outcome. It is empty if the row means nothing in that role.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from codecs import BOM_UTF8
 
-from attrs import frozen
+from attrs import evolve, frozen
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import PrivateFormat
@@ -15,7 +15,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
 from tests.releases.tls.setups import HOST, NODE_ID, ROOT, Authority, Leaf, Setup
 
-ROLES = ("https", "acceptor", "dialler", "forwarding", "cloudctl")
+ROLES_OF_0_6 = ("https", "acceptor", "dialler", "forwarding", "cloudctl")
+"""``cloudctl`` also stands for ``TwistedClient``. In 0.6, the other clients had Python's defaults."""
+
+ROLES = (*ROLES_OF_0_6, "client", "async_client")
 
 YES = "accepted"
 NO = "refused"
@@ -38,19 +41,24 @@ class Row:
     acceptor: str = ""
     dialler: str = ""
     clients: str = ""
-    """For forwarding, and for ``cloudctl``."""
-    clients_of_0_6: str = ""
-    """The outcome in 0.6, where that was a fault."""
+    """For forwarding, ``cloudctl`` and the three clients."""
+    without_twisted: str = ""
+    """For ``Client`` and ``AsyncClient``, where they differ from ``clients``."""
+    in_0_6: Row | None = None
+    """The outcomes in 0.6, where those were a fault."""
 
     def expected(self, role: str, *, is_0_6: bool = False) -> str:
         """Return the cell for one of ROLES."""
-        clients = self.clients_of_0_6 if is_0_6 and self.clients_of_0_6 else self.clients
+        if is_0_6 and self.in_0_6 is not None:
+            return self.in_0_6.expected(role)
         cells = {
             "https": self.https,
             "acceptor": self.acceptor or self.peers,
             "dialler": self.dialler or self.peers,
-            "forwarding": clients,
-            "cloudctl": clients,
+            "forwarding": self.clients,
+            "cloudctl": self.clients,
+            "client": self.without_twisted or self.clients,
+            "async_client": self.without_twisted or self.clients,
         }
         return cells[role] or self.everywhere
 
@@ -89,6 +97,14 @@ def out_of_date(setup: Setup, words: str) -> Row:
     return Row(setup, peers=words, clients=words)
 
 
+def trusted_unlike_0_6(setup: Setup) -> Row:
+    return evolve(trusted(setup), in_0_6=untrusted(setup))
+
+
+def wrong_host_unlike_0_6(setup: Setup) -> Row:
+    return Row(setup, clients=WRONG_HOST, in_0_6=Row(setup, clients=YES))
+
+
 def with_crlf(pem: bytes) -> bytes:
     return pem.replace(b"\n", b"\r\n")
 
@@ -97,6 +113,8 @@ STRANGER = Authority("stranger")
 INTERMEDIATE = Authority("intermediate", ROOT)
 SELF_SIGNED = Leaf(issuer=None)
 CHAINED = Leaf(issuer=INTERMEDIATE)
+SIBLING = Authority("sibling", ROOT)
+EXPIRED_INTERMEDIATE = Authority("old", ROOT, until=2023)
 LAST_CA = Authority("last", ROOT, extensions=(x509.BasicConstraints(ca=True, path_length=0),))
 ONLY_ELSEWHERE = x509.NameConstraints([x509.DNSName("elsewhere.test")], None)
 ONLY_SIGNS_LISTS = x509.KeyUsage(False, False, False, False, False, False, True, False, False)
@@ -124,8 +142,21 @@ CHAINS = {
     "the intermediate in the CA file": trusted(
         Setup(other=Leaf(issuer=INTERMEDIATE, sends_intermediates=False), trusted=[ROOT, INTERMEDIATE])
     ),
-    "only the intermediate in the CA file": untrusted(Setup(other=CHAINED, trusted=[INTERMEDIATE])),
+    "only the intermediate in the CA file": trusted_unlike_0_6(Setup(other=CHAINED, trusted=[INTERMEDIATE])),
+    "the intermediate only in the CA file": trusted_unlike_0_6(
+        Setup(other=Leaf(issuer=INTERMEDIATE, sends_intermediates=False), trusted=[INTERMEDIATE])
+    ),
+    "the intermediate and a leaf in the CA file": trusted_unlike_0_6(
+        Setup(other=CHAINED, trusted=[CHAINED, INTERMEDIATE])
+    ),
+    "another intermediate of the same root": untrusted(Setup(other=Leaf(issuer=SIBLING), trusted=[INTERMEDIATE])),
+    "the root of the intermediate in the CA file": untrusted(Setup(trusted=[INTERMEDIATE])),
     "only the leaf in the CA file": untrusted(Setup(trusted=[Leaf()])),
+    "only the leaf of a chain in the CA file": untrusted(Setup(other=CHAINED, trusted=[CHAINED])),
+    "the leaf and its root in the CA file": trusted(Setup(trusted=[Leaf(), ROOT])),
+    "signed by a leaf in the CA file": Row(
+        Setup(other=Leaf(issuer=Leaf(common_name="no CA")), trusted=[Leaf(common_name="no CA")]), peers=NO, clients=NO
+    ),
     "signed by a leaf": Row(shown(issuer=Leaf(common_name="no CA")), peers=NO, clients=UNTRUSTED),
     "a path that is too long": untrusted(shown(issuer=Authority("beyond", LAST_CA))),
     "outside the CA's names": untrusted(signed_by(Authority("bound", extensions=(*ROOT.extensions, ONLY_ELSEWHERE)))),
@@ -146,17 +177,20 @@ NAMES = {
     "an international name": Row(
         Setup(host="xn--strae-oqa.test", other=Leaf(names=("xn--strae-oqa.test",))), clients=YES
     ),
-    "an underscore": Row(Setup(host="k_v", other=Leaf(names=("k_v",))), clients="cannot contain the name"),
+    # Twisted's clients refuse such an address before they connect. The others have always taken it.
+    "an underscore": Row(
+        Setup(host="k_v", other=Leaf(names=("k_v",))), clients="cannot contain the name", without_twisted=YES
+    ),
     "the node id as common name": Row(shown(common_name=NODE_ID, names=()), peers=WRONG_NODE),
     "the host as common name": Row(shown(common_name=HOST, names=()), clients=YES),
     "the common name beside another name": Row(shown(common_name=HOST, names=("other",)), clients=WRONG_HOST),
     "the common name beside an address": Row(shown(common_name=HOST, names=("127.0.0.1",)), clients=WRONG_HOST),
     "the host beside a malformed name": Row(shown(names=(HOST, "DNS:127.0.0.1")), clients=YES),
     # 0.6 took a certificate without alternative names, or with a malformed one, for any host.
-    "another common name": Row(shown(names=()), clients=WRONG_HOST, clients_of_0_6=YES),
-    "only a malformed name": Row(shown(names=("*.test",)), clients=WRONG_HOST, clients_of_0_6=YES),
-    "an address as common name": Row(
-        Setup(host="127.0.0.1", other=Leaf(common_name="127.0.0.1", names=())), clients=WRONG_HOST, clients_of_0_6=YES
+    "another common name": wrong_host_unlike_0_6(shown(names=())),
+    "only a malformed name": wrong_host_unlike_0_6(shown(names=("*.test",))),
+    "an address as common name": wrong_host_unlike_0_6(
+        Setup(host="127.0.0.1", other=Leaf(common_name="127.0.0.1", names=()))
     ),
 }
 
@@ -166,8 +200,12 @@ DATES = {
     "an expired CA": out_of_date(
         signed_by(Authority("old", until=2022)), "the CA of its TLS certificate has expired on 2022-01-01"
     ),
-    "an expired intermediate": out_of_date(
-        shown(issuer=Authority("old", ROOT, until=2023)), "the CA of its TLS certificate has expired on 2023-01-01"
+    "an expired intermediate": evolve(
+        out_of_date(shown(issuer=EXPIRED_INTERMEDIATE), "the CA of its TLS certificate has expired on 2023-01-01"),
+        without_twisted="certificate has expired",
+    ),
+    "only an expired intermediate in the CA file": Row(
+        Setup(other=Leaf(issuer=EXPIRED_INTERMEDIATE), trusted=[EXPIRED_INTERMEDIATE]), peers=NO, clients="has expired"
     ),
     "an expired CA beside the right one": trusted(Setup(trusted=[Authority("old", until=2022), ROOT])),
 }

@@ -6,11 +6,13 @@ It writes ``outcomes.json`` into FOLDER.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import socket
 import ssl
 import sys
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -22,7 +24,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThread
 
 import minicloud
-from minicloud.client import ClientError, TwistedClient
+from minicloud.client import AsyncClient, Client, ClientError, TwistedClient
 from minicloud.config import TlsSettings
 from minicloud.http.outgoing.sender import NotSent, Sender
 from minicloud.peer.endpoints import TcpEndpoints
@@ -78,11 +80,18 @@ class Peer(Protocol):
 @asynccontextmanager
 async def listening(other: OtherSide) -> AsyncIterator[int]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        responding = deferToThread(other.respond, listener)
+        is_over = threading.Event()
+
+        def respond_to_all() -> None:
+            while not is_over.is_set():  # A client may connect again to read a refused certificate.
+                other.respond(listener)
+
+        responding = deferToThread(respond_to_all)
         try:
             yield listener.getsockname()[1]
         finally:
-            socket.create_connection(listener.getsockname()).close()  # in case nobody has come
+            is_over.set()
+            socket.create_connection(listener.getsockname()).close()  # ends the wait in ``accept``
             await responding
 
 
@@ -131,7 +140,32 @@ async def cloudctl(files: Files, other: OtherSide, host: str) -> str:
     return ""
 
 
-ROLES = {role.__name__: role for role in (https, acceptor, dialler, forwarding, cloudctl)}
+def client_options(files: Files) -> dict[str, object]:
+    """Return the arguments of a ``Client`` or an ``AsyncClient``, for which each name is 127.0.0.1."""
+    from minicloud.client.runtime import Runtime  # The roles of 0.6 do not need it.
+
+    runtime = Runtime(resolver=lambda name, done: done(["127.0.0.1"]))
+    return {"ca_file": files.ca, "timeout_s": TIMEOUT_S, "runtime": runtime}
+
+
+async def client(files: Files, other: OtherSide, host: str) -> str:
+    async with listening(other) as number:
+        with Client(f"https://{host}:{number}", **client_options(files)) as kv:
+            await deferToThread(kv.cluster_id)
+    return ""
+
+
+async def async_client(files: Files, other: OtherSide, host: str) -> str:
+    async def ask(server: str) -> None:
+        async with AsyncClient(server, **client_options(files)) as kv:
+            await kv.cluster_id()
+
+    async with listening(other) as number:
+        await deferToThread(asyncio.run, ask(f"https://{host}:{number}"))
+    return ""
+
+
+ROLES = {role.__name__: role for role in (https, acceptor, dialler, forwarding, cloudctl, client, async_client)}
 
 
 def set_system_authority(folder: Path, setup: Setup) -> None:

@@ -156,7 +156,7 @@ def shell(
 
     monkeypatch.setattr(invocation, "_connect", _connect)
     monkeypatch.setattr(twisted_client, "TreqTransport", transport)
-    monkeypatch.setattr(twisted_client, "trusting", Mock())
+    monkeypatch.setattr(twisted_client, "ca_file_context", lambda path: Path(path).read_bytes())
     shell.started.return_value.configure_mock(is_asked_to_stop=False, is_stopping=False)
     monkeypatch.setattr(jobs, "Job", shell.started)
     monkeypatch.setattr(supervision, "in_thread", lambda wait: succeed(0))

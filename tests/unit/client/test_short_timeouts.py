@@ -9,6 +9,7 @@ from twisted.web.server import NOT_DONE_YET
 
 from minicloud.client import ClientClosed, NotFound, Unavailable
 from minicloud.client.routing.hedging import HedgedRead
+from minicloud.client.transports.base import Trust
 from minicloud.client.transports.interface import run
 from minicloud.client.transports.with_sockets import SocketTransport
 from tests.support.scripted_servers import (
@@ -165,7 +166,7 @@ def test_a_thread_closes_a_stream_that_comes_second() -> None:
             has_returned.wait(LONG_S)
         return streams[server]
 
-    assert run(HedgedRead(SocketTransport([], None), send).race(A, [B], 0.0)) == (B, streams[B])
+    assert run(HedgedRead(SocketTransport(Trust.of([], None, None)), send).race(A, [B], 0.0)) == (B, streams[B])
     has_returned.set()
     assert streams[A].closed.wait(LONG_S)
     assert not streams[B].closed.is_set()
@@ -181,4 +182,4 @@ def test_a_read_works_without_new_threads(monkeypatch: pytest.MonkeyPatch) -> No
         return stream
 
     monkeypatch.setattr(Thread, "start", refuse)
-    assert run(HedgedRead(SocketTransport([], None), send).race(A, [B], 0.0)) == (A, stream)
+    assert run(HedgedRead(SocketTransport(Trust.of([], None, None)), send).race(A, [B], 0.0)) == (A, stream)

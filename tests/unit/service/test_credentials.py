@@ -199,6 +199,15 @@ def test_a_certificate_without_the_advertised_host_is_reported_until_it_is_repla
     assert node.credentials.certificate_flaws() == []
 
 
+def test_an_unusual_extra_name_is_no_flaw_and_does_not_disable_the_check_of_names(tmp_path: Path) -> None:
+    node = Certified(tmp_path, "")
+    node.install(*node.authority.issue("node1", "*.minicloud-peers"))
+    assert node.wait()[0].startswith("reloaded")
+    assert node.credentials.certificate_flaws() == []
+    node.install(*node.authority.issue())
+    assert "does not name 127.0.0.1" in node.wait()[0]
+
+
 @each_use
 def test_a_certificate_that_is_not_valid_yet_is_reported_with_its_date_until_then(tmp_path: Path, prefix: str) -> None:
     with capturedLogs() as events:

@@ -1,11 +1,11 @@
 """Where HTTPS requests find the system's CAs."""
 
+import ssl
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from minicloud.common import trust
 from minicloud.common.tls import contexts
 from minicloud.common.tls.contexts import client_context
 from tests.support.certificates import Authority
@@ -17,8 +17,7 @@ def trusted_names(authority: bytes = b"") -> list[str]:
 
 @pytest.fixture(autouse=True)
 def linux(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (trust, contexts):
-        monkeypatch.setattr(module, "sys", SimpleNamespace(platform="linux"))
+    monkeypatch.setattr(contexts, "sys", SimpleNamespace(platform="linux"))
     for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.delenv(name, raising=False)
     files = (tmp_path / "missing", Authority(tmp_path, "system").file)
@@ -47,3 +46,9 @@ def test_a_ca_file_without_certificates_trusts_nobody() -> None:
 def test_the_keys_of_sessions_are_never_logged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SSLKEYLOGFILE", str(tmp_path / "keys"))
     assert client_context().keylog_filename is None
+
+
+def test_only_roots_are_trusted_in_the_store_of_windows(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Windows caches the intermediates that it has seen, and Python loads them with the roots."""
+    monkeypatch.setattr(contexts, "sys", SimpleNamespace(platform="win32"))
+    assert ssl.VERIFY_X509_PARTIAL_CHAIN not in client_context().verify_flags

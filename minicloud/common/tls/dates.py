@@ -1,48 +1,12 @@
-"""Which certificate authorities (CAs) HTTPS clients trust by default, and how to say that a certificate is out of date.
-
-Links between peers never use the default CAs.
-"""
+"""Says why the dates of a certificate are wrong, in the same words for nodes and clients."""
 
 from __future__ import annotations
 
-import os
-import ssl
-import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from cryptography import x509
-
-NOT_YET_VALID = 9
-"""OpenSSL's ``X509_V_ERR_CERT_NOT_YET_VALID``."""
-
-EXPIRED = 10
-"""OpenSSL's ``X509_V_ERR_CERT_HAS_EXPIRED``."""
-
-
-def openssl_finds_authorities() -> bool:
-    """Return whether OpenSSL's default paths lead to the authorities. Windows and macOS keep theirs elsewhere."""
-    return sys.platform not in ("win32", "darwin") or any(map(os.environ.get, ("SSL_CERT_FILE", "SSL_CERT_DIR")))
-
-
-def system_context() -> ssl.SSLContext:
-    """Return a context that trusts public certificates, and those that the system is set up to trust.
-
-    Python does not read the keychain of macOS. It reads the store of Windows, but that gets a public authority only once a
-    program of the system has needed it. So Mozilla's list is added on both.
-    """
-    context = ssl.create_default_context()
-    if not openssl_finds_authorities():
-        context.load_verify_locations(public_authorities())
-    return context
-
-
-def public_authorities() -> str:
-    """Return the path of Mozilla's list of CAs."""
-    import certifi
-
-    return certifi.where()
 
 
 def shown_date(moment: datetime) -> str:
