@@ -1,1 +1,1 @@
-"""Backup files: their ``format``, and what a ``full`` one has besides the keys."""
+"""Backup files. ``format`` describes them, and ``full`` adds the tokens and the history's rules."""

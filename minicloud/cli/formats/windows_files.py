@@ -1,6 +1,6 @@
 """Decides who may read a file on Windows.
 
-There, a file's mode means nothing: a new file inherits its access list from its folder.
+On Windows, a file's mode means nothing: a new file inherits its access list from its folder.
 """
 
 from __future__ import annotations
@@ -56,9 +56,9 @@ def create_private(path: str) -> int:
 
 
 def copy_rights(path: str, descriptor: int) -> None:
-    """Give a file from :func:`create_private` the access list and the owner of another.
+    """Copy the access list and the owner of ``path`` to a file from :func:`create_private`.
 
-    What is not permitted, or what the file system does not have, stays as it is.
+    Either is skipped if the user may not set it, or if the file system does not support it.
     """
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(descriptor))
     rights = ctypes.create_string_buffer(_MAX_DESCRIPTOR_BYTES)
@@ -69,7 +69,7 @@ def copy_rights(path: str, descriptor: int) -> None:
 
 def _own_user() -> str:
     """Return the security identifier of this process's user, such as ``S-1-5-21-…``."""
-    user = (wintypes.LPVOID * 32)()  # a pointer to the identifier, and room for it
+    user = (wintypes.LPVOID * 32)()  # a pointer to the identifier, followed by the identifier
     size = wintypes.DWORD()
     _check(_advapi32.GetTokenInformation(_OWN_TOKEN, _TOKEN_USER, user, ctypes.sizeof(user), ctypes.byref(size)))
     text = wintypes.LPWSTR()
