@@ -4,9 +4,9 @@
 A command is a plain function: ``invocation`` gives it the options and a client, and ``reactor_thread`` lets it wait for that
 client, whose reactor runs in a thread. ``interrupts`` lets Ctrl+C stop the calling script, too.
 
-``group`` lists the commands by job, and ``command_table`` imports only the one that runs.
-``options`` has the options that they share, and ``moments`` reads times as people type them.
-``review`` shows the changes of ``apply`` and ``undo``, asks, and makes them.
+``group`` lists the commands by task, and ``command_table`` imports only the one that runs.
+``options`` has the options that commands share, and ``moments`` parses the times that users type.
+``review`` previews the changes of ``apply`` and ``undo``, asks for confirmation, and writes them.
 
 ``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes the files of ``import``,
 ``apply`` and ``export``.
@@ -16,5 +16,5 @@ cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load
 ``settings/`` turns keys into the variables of ``run``.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
-``startup`` shortens the imports that remain.
+``startup`` speeds up the remaining imports.
 """

@@ -1,7 +1,9 @@
-"""The fence that ``cloudctl lock`` hands to its job. It means something only in the lock's cluster.
+"""The fence that ``cloudctl lock`` hands to its job. A fence is valid only in the lock's cluster.
 
-One cluster can have many addresses, so other addresses prove nothing. The ids of the clusters decide
-then. In doubt, the fence applies: a wrong fence refuses a write, but a missing one lets two jobs write.
+If the job writes to another cluster, the write must go without the fence. A different address does
+not prove that it is another cluster, because one cluster can have many addresses. So we compare the
+ids of the clusters. If an id is unknown, we send the fence: a wrong fence only gets a write
+refused, but a missing one lets two jobs write.
 """
 
 from __future__ import annotations
@@ -32,7 +34,8 @@ def is_for_another_cluster(fence: str, ours: ChosenCluster, ask_cluster_id: Call
         servers, cluster_id = str(origin["servers"]), origin["cluster_id"]
         if origin["fence"] != fence or not cluster_id or share_a_server(ours.servers, [servers]):
             return False
-    except (ValueError, LookupError, TypeError, RecursionError):  # No lock has set these variables.
+    except (ValueError, LookupError, TypeError, RecursionError):
+        # The variables were not set by ``cloudctl lock``.
         return False
     if ask_cluster_id() in (cluster_id, ""):
         return False

@@ -1,4 +1,6 @@
-"""Reads a moment as people type it, and converts it to what nodes take: a revision, an age, or a time in RFC 3339.
+"""Parses a point in the history that the user typed, as for ``--at`` and ``--since``.
+
+The result is in a form that nodes accept: a revision, an age, or a time in RFC 3339.
 
 ==============================  ===================================
 typed                           meaning
@@ -38,9 +40,9 @@ class TypedMoment(NamedTuple):
     """A moment that the user has typed."""
 
     text: str
-    """As nodes take it."""
+    """The moment in a form that nodes accept."""
     understood: str = ""
-    """What to tell the user, if the date or the zone had to be filled in."""
+    """The full time to show to the user, if we had to fill in the date or the time zone."""
 
 
 def parse_moment(typed: str, now: datetime) -> TypedMoment:
@@ -61,7 +63,11 @@ def parse_moment(typed: str, now: datetime) -> TypedMoment:
 
 
 def time_text(moment: datetime) -> str:
-    """Return a time as cloudctl shows it. It has milliseconds, so that ``--at`` with this text selects the version of that time."""
+    """Format a time for display.
+
+    The text includes milliseconds, so that passing it to ``--at`` selects the version that was
+    written at that time.
+    """
     return moment.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -91,7 +97,10 @@ def _time(found: re.Match[str], now: datetime) -> TypedMoment:
 
 
 def _in_local_zone(naive: datetime) -> datetime:
-    """Add this machine's zone. Raises ValueError for a time that a change of the clocks skips or repeats."""
+    """Add this machine's time zone.
+
+    Raises ValueError for a time that a daylight saving change skips or repeats.
+    """
     first = datetime.fromtimestamp(naive.replace(fold=0).timestamp(), UTC).astimezone()
     second = datetime.fromtimestamp(naive.replace(fold=1).timestamp(), UTC).astimezone()
     if first == second:

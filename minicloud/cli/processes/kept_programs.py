@@ -17,13 +17,18 @@ assert sys.platform != "win32"
 
 
 class KeptProgram:
-    """A program and all its descendants. Until ``release``, they are killed if this process dies. Raises OSError."""
+    """A program and all its descendants, started through a keeper.
+
+    Until ``release`` is called, they are killed if this process dies. Raises OSError if the program
+    cannot be started.
+    """
 
     def __init__(self, program: Sequence[str], *, env: Mapping[str, str]) -> None:
         self.return_code: int | None = None
-        """Of the first process, as in ``subprocess``. None while it runs."""
+        """The return code of the first process, as in ``subprocess``. None while it runs."""
         self._start_keeper()
-        # As bytes in a pipe, because the keeper's Python would change its environment, and may have another encoding.
+        # Send the arguments and the environment as bytes through the pipe. If the keeper inherited
+        # them, its Python could add variables, or decode them with another encoding.
         arguments = [os.fsencode(each) for each in program]
         environment = {os.fsencode(name): os.fsencode(text) for name, text in env.items()}
         with suppress(BrokenPipeError):
@@ -40,7 +45,8 @@ class KeptProgram:
     def wait(self) -> int:
         """Wait for the first process, and return its return code."""
         code = self._next_report()
-        if code is None:  # Somebody has killed the keeper. Nobody could tell when the job ends.
+        # Somebody has killed the keeper. We can no longer tell when the job ends, so kill it.
+        if code is None:
             keeper.signal_tree(self.pid, self.pid, signal.SIGKILL)
             code = -signal.SIGKILL
         self.return_code = code
@@ -62,11 +68,11 @@ class KeptProgram:
         keeper.signal_group(self.pid, number)
 
     def signal_all(self, number: int, *, skips_group: bool = False) -> None:
-        """Send a signal to all processes, or to those that have left the group."""
+        """Send a signal to all processes. With ``skips_group``, only to those outside the group."""
         keeper.signal_tree(self._keeper.pid, self.pid, number, skips_group=skips_group)
 
     def kill(self) -> None:
-        """Kill all processes. The keeper goes on until none is left."""
+        """Kill all processes. The keeper repeats SIGKILL until none is left."""
         self.signal_all(signal.SIGKILL)
         self._close_orders()
 
@@ -86,8 +92,10 @@ class KeptProgram:
         try:
             for descriptor in theirs:
                 os.set_inheritable(descriptor, True)
-            # Python opens its own files so that no child inherits them. So the job gets just those that cloudctl was given.
-            # The keeper has a group of its own, so that SIGKILL for our group spares it. The job needs our session's terminal.
+            # ``close_fds=False`` passes on only the files that cloudctl itself inherited, because
+            # Python opens its own files as non-inheritable. The keeper gets its own process group,
+            # so that it survives a SIGKILL for ours. It stays in our session, because the job needs
+            # our terminal.
             self._keeper = subprocess.Popen(
                 [sys.executable, "-I", "-S", keeper.__file__, *map(str, theirs)], close_fds=False, process_group=0
             )

@@ -1,12 +1,15 @@
 """Starts the programs of ``run``, ``watch`` and ``lock``, and the nodes of ``dev``.
 
-A thread waits for each program, because Twisted's ``spawnProcess`` needs an extra package on Windows.
+A thread waits for each program, because Twisted's ``spawnProcess`` needs an extra package on
+Windows.
 
-``Tethered`` starts a program that cannot outlive this process, even if this process is killed.
+``Tethered`` starts a program that cannot outlive this process, even if this process is killed. No
+signal handler runs after SIGKILL, so something else must end the program: a watchdog process on
+POSIX systems, and the kernel on Windows. Linux's PR_SET_PDEATHSIG is not enough, because it misses
+the program's own children.
 
-No signal handler runs after SIGKILL, so somebody else must end the program: a watchdog process on POSIX systems, and the kernel on Windows.
-Linux's PR_SET_PDEATHSIG is not enough, because it misses the program's own children. The watchdog knows
-only a process group, which is enough for a node. A job has a ``keeper`` instead.
+The watchdog kills only a process group. That is enough for a node of ``dev``. A job's processes may
+leave their group, so jobs use the ``keeper`` instead.
 """
 
 from __future__ import annotations
@@ -40,7 +43,8 @@ def locate(program: Sequence[str]) -> list[str]:
     if path is None:
         raise click.UsageError(_why_not_found(name))
     located = [path, *arguments]
-    _command(located, os.environ)  # A refusal should not wait for a lock, or for the first change.
+    # Refuse an unsafe argument now, not after waiting for a lock or for a watch's first change.
+    _command(located, os.environ)
     return located
 
 
@@ -64,7 +68,10 @@ def run(program: Sequence[str], environment: Mapping[str, str], stdin: bytes) ->
 def start(
     how: Callable[..., _Started], program: Sequence[str], environment: Mapping[str, str], **options: Any
 ) -> _Started:
-    """Start a program with ``Popen`` or a class like it, and with this environment. Raises click.ClickException."""
+    """Start a program with ``how``, which is ``Popen`` or takes the same arguments.
+
+    Raises click.ClickException.
+    """
     if sys.platform == "win32":
         environment = _last_of_each_name(environment)
     try:
@@ -86,13 +93,19 @@ def _command(program: Sequence[str], environment: Mapping[str, str]) -> Sequence
 
 
 def _last_of_each_name(environment: Mapping[str, str]) -> dict[str, str]:
-    """Let the setting ``Host`` replace an inherited ``HOST``. Given both, Windows may use either."""
+    """Of the names that differ only in case, keep the last.
+
+    So the setting ``Host`` replaces an inherited ``HOST``. Given both, Windows may use either.
+    """
     spellings = {name.upper(): name for name in environment}
     return {name: environment[name] for name in spellings.values()}
 
 
 def with_shell(program: Sequence[str]) -> list[str]:
-    """Return the command line for a file that the system cannot run. As for ``execvp``, it is a script without ``#!``."""
+    """Return the command line that runs a file with ``/bin/sh``.
+
+    Like ``execvp``, we treat a file that the system cannot execute as a script without ``#!``.
+    """
     return ["/bin/sh", *program]
 
 
@@ -148,7 +161,10 @@ if sys.platform == "win32":
         return result
 
     class Tethered:
-        """A program and its child processes, in a job object. Windows kills them when our handle of the job is closed."""
+        """A program and its child processes, in a job object.
+
+        Windows kills them when our handle of the job object is closed.
+        """
 
         def __init__(self, program: Sequence[str], *, creationflags: int = 0, **options: Any) -> None:
             """Start the program. The options are those of ``subprocess.Popen``. Raises OSError."""
@@ -205,14 +221,18 @@ else:
     from minicloud.cli.processes.keeper import signal_group
 
     _WATCHDOG = "import os, signal, sys; group = sys.stdin.read(); group and os.killpg(int(group), signal.SIGKILL)"
-    """Gets the id of a process group on stdin. The input ends when the system closes the files of our dead process."""
+    """The watchdog reads the id of a process group from stdin, and kills the group at end of file.
+
+    That happens when this process dies, because the system then closes our end of the pipe.
+    """
 
     class Tethered:
-        """A program and its child processes, in a process group. A watchdog kills them when this process ends."""
+        """A program and its children, in a process group that a watchdog kills when we end."""
 
         def __init__(self, program: Sequence[str], **options: Any) -> None:
             """Start the program. The options are those of ``subprocess.Popen``. Raises OSError."""
-            # In its own session, so that a signal for our process group or from our terminal does not end it, too.
+            # The watchdog gets its own session, so that signals for our process group or from our
+            # terminal do not end it.
             self._watchdog = subprocess.Popen(
                 [sys.executable, "-I", "-S", "-c", _WATCHDOG],
                 stdin=subprocess.PIPE,
@@ -223,7 +243,8 @@ else:
             assert self._watchdog.stdin is not None, "it is a pipe"
             pipe = self._watchdog.stdin.fileno()
             try:
-                # The child reports its id itself, before the program begins: we could be killed before Popen returns.
+                # The child sends its own id to the watchdog before the exec, because we could be
+                # killed before Popen returns.
                 self.process = subprocess.Popen(
                     program, process_group=0, preexec_fn=lambda: os.write(pipe, b"%d" % os.getpid()), **options
                 )

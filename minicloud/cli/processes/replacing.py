@@ -1,4 +1,4 @@
-"""Lets a program take the place of cloudctl, so that its status, its signals and its terminal are its own."""
+"""Replaces cloudctl with a program, which then has its exit status, signals and terminal."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Shows what the terminal does to a job's process group. For POSIX systems only.
+"""Detects the signals that the terminal sends to a job's process group. For POSIX systems only.
 
-The terminal signals the whole group. But only a parent learns that a process is suspended, and the
-job's first process may ignore the signal, as ``timeout`` does. So cloudctl puts an idle child of its
-own into the group, the *sentinel*, and looks at what happens to that.
+The terminal signals the whole group. But only a process's parent learns that it was suspended, and
+the job's first process may ignore the signal, as ``timeout`` does. So cloudctl puts an idle child
+of its own into the group, the *sentinel*, and watches what happens to that child.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Sentinel:
         return os.WSTOPSIG(status) in (signal.SIGTTIN, signal.SIGTTOU)
 
     def was_interrupted(self) -> bool:
-        """Let the sentinel exit, and return whether the group has got SIGINT."""
+        """Let the sentinel exit, and return whether the group has received SIGINT."""
         self._process.send_signal(signal.SIGCONT)
         with suppress(subprocess.TimeoutExpired):
             self._process.communicate(timeout=EXIT_TIMEOUT_S)

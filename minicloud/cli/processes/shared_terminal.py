@@ -1,4 +1,4 @@
-"""Shares the terminal between a job and the programs beside it. For POSIX systems only.
+"""Shares the terminal between a job and the rest of its pipeline. For POSIX systems only.
 
 The job has a process group of its own, so that it can be ended with all its children. But only one
 group, the *foreground*, may read the terminal. If a process of another group tries, the system
@@ -54,7 +54,10 @@ class SharedTerminal:
 
     @classmethod
     def with_job(cls, job_group: int) -> SharedTerminal | None:
-        """Begin to share the terminal with a process group. Return None if cloudctl has no terminal, as under cron."""
+        """Begin to share the terminal with a process group.
+
+        Return None if cloudctl has no terminal, as under cron.
+        """
         try:
             descriptor = os.open("/dev/tty", os.O_RDWR | os.O_NONBLOCK)
         except OSError:
@@ -77,11 +80,11 @@ class SharedTerminal:
             self._ask_for_fg_once()
 
     def has_sent_ctrl_c(self) -> bool:
-        """Return whether the job's group has got SIGINT. Ask only when the job has ended."""
+        """Return whether the job's group received SIGINT. Call this only after the job has ended."""
         return self._sentinel.was_interrupted()
 
     def close(self) -> None:
-        """Take the terminal back for good."""
+        """Take the terminal back, and stop sharing it."""
         self._sentinel.kill()
         self._take_back()
         for number, handler in self._previous_handlers.items():
@@ -97,7 +100,7 @@ class SharedTerminal:
             output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
 
     def _may_give_to_job(self) -> bool:
-        """Return False while cloudctl runs in the background: the terminal is then the shell's."""
+        """Return False while cloudctl runs in the background, when the shell owns the terminal."""
         return self._foreground() in (os.getpgrp(), self._job_group)
 
     def _give_to_job(self) -> None:
@@ -116,7 +119,7 @@ class SharedTerminal:
         return foreground == self._job_group or _is_empty(foreground)
 
     def _take_back(self) -> None:
-        """Take the terminal from the job, and resume cloudctl's group if it waits for that."""
+        """Take the terminal from the job, and resume cloudctl's group if it was suspended."""
         if self._job_has_terminal():
             self._set_foreground(os.getpgrp())
         if self._own_group_waits and self._foreground() == os.getpgrp():

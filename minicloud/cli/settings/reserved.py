@@ -1,7 +1,8 @@
 """The variables that a setting may set only with ``--allow``.
 
-Whoever may write a prefix should not thereby run code on every machine that reads it. No such list
-is complete, so ``--name-prefix`` is the safer way.
+The right to write a prefix should not include the right to run code on every machine that reads it,
+as setting ``LD_PRELOAD`` would. No list of such variables is complete, so ``--name-prefix`` is the
+safer protection.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ _PATTERNS_BY_EFFECT = {
         "OPENSSL_CONF OPENSSL_ENGINES OPENSSL_MODULES",
         # Windows
         "COMSPEC PATHEXT SYSTEMROOT WINDIR USERPROFILE APPDATA LOCALAPPDATA PSMODULEPATH",
-        # Shells. ENV is missing: only an interactive shell reads it, and many programs use the name.
+        # Shells. ENV is allowed: only an interactive shell reads it, and many programs use the name.
         "SHELL BASH_ENV BASH_FUNC_* BASHOPTS SHELLOPTS IFS CDPATH PS4 PROMPT_COMMAND ZDOTDIR FPATH",
         # Programs that other programs start
         "EDITOR VISUAL PAGER BROWSER LESSOPEN LESSCLOSE SSH_ASKPASS SUDO_ASKPASS",
@@ -47,9 +48,9 @@ _LONGEST_PATTERN = max(map(len, _EFFECTS))
 
 
 def effect_of(name: str) -> str:
-    """Return what a variable decides, such as "which code runs". Empty for an ordinary one.
+    """Return what a reserved variable decides, such as "which code runs", or ``""`` for any other.
 
-    Case does not count, as on Windows.
+    The comparison ignores case, as Windows does.
     """
     name = name.upper()
     beginning = name[:_LONGEST_PATTERN]
