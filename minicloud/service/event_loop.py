@@ -1,7 +1,8 @@
 """Makes a turn of the epoll reactor (Linux) cheaper. A lone write takes two turns on the leader, and one on each follower.
 
-Twisted sets up a log context for each socket event, which our log does not show. And it keeps even a call without a delay in its
-heap of timers, which it orders in Python.
+We avoid two costs. Twisted sets up a log context for each socket event, although our log does not
+show it. And Twisted puts even a call without a delay into its heap of timers, which it sorts in
+Python.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ from typing import Any
 from twisted.logger import Logger
 
 _PRIVATE_NAMES = ("_poller", "_selectables", "_doReadOrWrite")
-"""What we use of the reactor. A later Twisted may lack one, and then keeps its own polling."""
+"""The private attributes of the reactor that we use. If a later Twisted lacks one,
+``shorten_turns`` changes nothing.
+"""
 
 _log = Logger()
 
@@ -35,7 +38,8 @@ class _Soon:
 def shorten_turns(reactor: Any) -> None:
     """Replace the polling of an epoll reactor, and give it a method ``callSoon``. Other reactors stay as they are.
 
-    ``callSoon(function)`` is like ``callLater(0, function)``: the call comes after the events of this poll, or else of the next.
+    ``callSoon(function)`` is like ``callLater(0, function)``: the function runs after the events of
+    the current poll. If no poll is being handled, it runs after the events of the next one.
     """
     if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, name) for name in _PRIVATE_NAMES):
         return

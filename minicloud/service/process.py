@@ -1,11 +1,13 @@
 """The process of a node: moving to the background, and signals.
 
-``twistd`` without ``-n``: the node starts in the foreground, and moves to the background once it runs.
+With ``twistd`` but without ``-n``, the node starts in the foreground, and moves to the background
+once it runs.
 
-twistd itself would daemonize first, so errors at startup would not reach the terminal.
+We do that ourselves because twistd would daemonize first, so errors at startup would not reach the
+terminal.
 
-Signal handlers. The first SIGINT or SIGTERM stops a node gracefully, a second one ends it at once. SIGHUP and SIGUSR1 reopen
-its log file.
+The first SIGINT or SIGTERM stops a node gracefully, a second one ends it at once. SIGHUP and
+SIGUSR1 reopen its log file.
 """
 
 from __future__ import annotations

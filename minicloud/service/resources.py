@@ -52,14 +52,18 @@ _UNLIMITED = 2**60
 """Cgroups v1 report "no limit" as a number near 2**63."""
 
 _CGROUP_FILES = {"cgroup2": ("memory.max", "memory.high"), "cgroup": ("memory.limit_in_bytes",)}
-"""The files with limits, by type of file system. Above ``memory.high``, Linux slows a process down until it is of no use."""
+"""The files with memory limits, by type of file system. ``memory.high`` counts as a limit, because
+above it Linux throttles a process until it is unusable.
+"""
 
 UNUSED_ADDRESS_BYTES = 128 * 1024 * 1024
 """Address space that holds no data: libraries, and the stacks and heaps that threads reserve. RLIMIT_AS counts it, too."""
 
 
 FRESH_S = 1.0
-"""How long a measurement is reused. It lists the data folder, and anybody may request the status as often as they like."""
+"""How long a measurement is cached. Measuring lists the data folder, and anybody may request the
+status as often as they like.
+"""
 
 
 LAG_INTERVAL_S = 0.1
@@ -76,9 +80,9 @@ class Allowance:
 
 def allowance() -> Allowance:
     """Raise the limit of open files as far as allowed, and return how many connections it leaves for HTTP."""
-    spare = max(8, _raised_limit() - OTHER_FILES)
-    clients = int(spare * HTTP_SHARE)
-    return Allowance(clients, min(spare - clients, MAX_FORWARDS))
+    available = max(8, _raised_limit() - OTHER_FILES)
+    clients = int(available * HTTP_SHARE)
+    return Allowance(clients, min(available - clients, MAX_FORWARDS))
 
 
 def _raised_limit() -> int:
@@ -223,7 +227,7 @@ else:
 
 @define
 class _Measurement:
-    """One measurement. None is what could not be measured."""
+    """One measurement. A field is None if it could not be measured."""
 
     memory_bytes: int | None = None
     data_dir_bytes: int | None = None

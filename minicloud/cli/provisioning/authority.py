@@ -1,7 +1,8 @@
 """The certificate authority (CA) of ``cloudctl init``.
 
-Strict verifiers, such as Python since 3.13, want all that RFC 5280 asks for: both key identifiers, a key usage, and critical basic
-constraints. Keys are on the curve P-256, the only kind besides RSA that browsers and Windows accept.
+Strict verifiers, such as Python since 3.13, require everything that RFC 5280 asks for: both key
+identifiers, a key usage, and critical basic constraints. Keys are on the curve P-256, the only kind
+besides RSA that browsers and Windows accept.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ _SIGNS_CERTIFICATES = x509.KeyUsage(digital_signature=False, key_cert_sign=True,
 
 @frozen
 class Authority:
-    """Signs certificates. It outlives all of them."""
+    """Signs certificates. None of them is valid for longer than the CA itself."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
@@ -77,7 +78,8 @@ class Authority:
         lifetime: timedelta,
     ) -> x509.Certificate:
         """Return a node's certificate."""
-        # The lifetime includes the backdating, because verifiers limit the whole.
+        # The backdating counts towards the lifetime, because verifiers limit the whole validity
+        # period.
         until = min(now - BACKDATED + lifetime, self.certificate.not_valid_after_utc)
         return (
             _builder(subject, key, now, until)

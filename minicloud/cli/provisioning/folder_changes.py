@@ -1,4 +1,7 @@
-"""Changes several files in the folder of ``cloudctl init``, so that an interrupted run leaves neither half a change nor stray keys.
+"""Changes several files in the folder of ``cloudctl init`` as one unit.
+
+After an interrupted run, the next run completes the change or removes its files, including private
+keys.
 
 A run first writes all new content into a *staging* folder of its own, and writes the plan last::
 
@@ -6,16 +9,18 @@ A run first writes all new content into a *staging* folder of its own, and write
     prod/.init-3f9a01c2/changed/node1/node.yaml   the new content of a file
     prod/.init-3f9a01c2/plan.json                 the request, the folders to set aside, and the lines to show
 
-Only then does it carry the plan out. Each step takes its part out of the staging folder, so what is still there remains to be done.
-The next run looks at the staging folders that it finds:
+Only then does it carry the plan out. Each step removes its files from the staging folder, so the
+files that are still there show what remains to be done. The next run looks at the staging folders
+that it finds:
 
 ================  ===================================================================================
 without a plan    nothing else was touched yet. The folder is deleted, with the keys in it
 with a plan       the plan is finished. It is never undone: some of its files may be in use by now
 ================  ===================================================================================
 
-A run makes its staging folder before it reads anything, and takes those of others away from them. So of two runs at once, at least one
-fails, and neither overwrites what the other has written.
+A run creates its staging folder before it reads anything, and then takes over all other staging
+folders by renaming them. So if two runs overlap, at least one fails, and neither overwrites what
+the other has written.
 """
 
 from __future__ import annotations
@@ -65,7 +70,8 @@ class FolderChange:
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
     """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and click.ClickException.
 
-    ``request`` stands for the user's arguments. If an interrupted run had the same ones, it is finished instead.
+    ``request`` identifies the user's arguments. If an interrupted run had the same arguments, that
+    run is finished, and ``plan`` is not called.
     """
     staging = _new_staging_name(folder)
     staging.mkdir(0o700)
@@ -92,7 +98,10 @@ def _new_staging_name(folder: Path) -> Path:
 
 
 def _take_leftovers(folder: Path, own: Path) -> list[Path]:
-    """Return the staging folders of other runs, under new names. A run that still goes on then fails at its next step."""
+    """Rename the staging folders of other runs, and return the new paths.
+
+    If one of those runs is still in progress, it fails at its next step.
+    """
     found = [each for each in folder.glob(f"{STAGING_PREFIX}*") if each != own and each.is_dir()]
     return [_rename(each, _new_staging_name(folder)) for each in found if not each.is_symlink()]
 
@@ -112,7 +121,8 @@ def _stage(staging: Path, request: str, change: FolderChange) -> None:
         staged[f"{_NEW}/{name}/{IGNORE_FILE}"] = IGNORE_ALL  # Each folder is copied elsewhere by itself.
     for path, content in staged.items():
         target = staging / path
-        # Not with ``parents``: another run may have taken ``staging``.
+        # Do not use ``parents=True``: it would recreate ``staging`` if another run has taken it
+        # over.
         target.parent.parent.mkdir(0o700, exist_ok=True)
         target.parent.mkdir(0o700, exist_ok=True)
         _write(target, content)
@@ -148,7 +158,7 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
             _rename(folder / old, folder / new)
     for staged in sorted(staging.glob(f"{_NEW}/*")):
         with suppress(FileNotFoundError):
-            # This fails unless it is empty, so no data is ever replaced.
+            # This fails unless the folder is empty, so no data is ever replaced.
             when_released((folder / staged.name).rmdir)
         _rename(staged, folder / staged.name)
     for staged in sorted(staging.glob(f"{_CHANGED}/*/*")):
@@ -168,7 +178,8 @@ def _discard(folder: Path) -> None:
     """Delete a staging folder, as far as possible. If somebody has started a node in it, that node's ``data`` stays."""
     with suppress(OSError):
         for each in folder.iterdir():
-            is_data = each.name == "data" and folder.name not in (_NEW, _CHANGED)  # There, it is the name of a node.
+            # Directly in _NEW and _CHANGED, "data" is the folder of a node with that name.
+            is_data = each.name == "data" and folder.name not in (_NEW, _CHANGED)
             if each.is_symlink() or not each.is_dir():
                 when_released(each.unlink)
             elif not is_data:

@@ -1,4 +1,4 @@
-"""Creates folders for secrets. People often make them inside a clone, so they hide from git."""
+"""Creates folders for secrets. Each gets a ``.gitignore``, in case it is in a git repository."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ IGNORE_ALL = b"# Written by cloudctl, because this folder has secrets.\n*\n"
 def make_private_folder(path: Path) -> None:
     """Create a folder that only its owner can enter, and that git ignores. Raises OSError.
 
-    A folder that exists keeps its rights. It is ignored only if it is empty, because the user's own
-    files must not vanish from git.
+    An existing folder keeps its permissions. It gets a ``.gitignore`` only if it is empty, because
+    git must not start to ignore the user's own files.
     """
     path.mkdir(0o700, parents=True, exist_ok=True)
     if not any(path.iterdir()):

@@ -15,7 +15,10 @@ def shown_date(moment: datetime) -> str:
 
 
 def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
-    """Return why a certificate is not valid at that time, in words that follow "the certificate". Return "" if it is valid."""
+    """Return why a certificate is not valid at ``now``, or "" if it is valid.
+
+    The text continues a sentence that begins with "the certificate".
+    """
     if certificate.not_valid_after_utc < now:
         return f"has expired on {shown_date(certificate.not_valid_after_utc)}"
     if now < certificate.not_valid_before_utc:
@@ -26,7 +29,7 @@ def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
 def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> str:
     """Return why the other side of a connection is refused, and what to do. Return "" if the certificate's dates are right.
 
-    ``is_ca``: the certificate is not that side's own, but one that has signed it.
+    ``is_ca``: whether the certificate belongs to a CA in the other side's chain.
     """
     now = datetime.now(UTC)
     flaw = date_flaw(certificate, now)

@@ -1,4 +1,4 @@
-"""Sends at once, without waiting for the reactor.
+"""Writes directly to a socket, without waiting for the reactor.
 
 A TCP transport keeps what is written until the next poll, which comes after the leader has synced
 its log. The followers would begin their syncs only then, so a lone write would wait for two syncs.
@@ -23,8 +23,9 @@ def plain_socket(transport: object) -> socket.socket | None:
 class PromptWriter:
     """Replaces the writing side of a TCP transport, and writes directly to its socket.
 
-    If the socket is full, the transport gets the rest, and all that follows. Meanwhile this object
-    is the transport's pull producer, and so learns when that backlog is sent.
+    If the socket is full, the unsent bytes and all later writes go to the transport as a backlog.
+    This object then registers as the transport's pull producer, so that the transport tells it when
+    the backlog has been sent.
     """
 
     def __init__(self, tcp: Any, own_socket: socket.socket) -> None:

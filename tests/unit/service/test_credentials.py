@@ -15,7 +15,7 @@ from twisted.logger import capturedLogs, formatEvent
 from minicloud.common.addresses import Address
 from minicloud.config import Settings, TlsSettings
 from minicloud.peer.proofs import secret_from_token
-from minicloud.service.credentials import DAY_S, LOOK_INTERVAL_S, RETRY_S, Credentials
+from minicloud.service.credentials import CHECK_INTERVAL_S, DAY_S, RETRY_S, Credentials
 from tests.support.certificates import Authority
 from tests.support.mounted_secret import mount
 
@@ -31,7 +31,7 @@ class Watched:
         self.credentials = Credentials(own, self.clock, self.redacted, lambda: now.timestamp() + self.clock.seconds())
         self.credentials.start(lambda: self.changes.append(self.clock.seconds()))
 
-    def wait(self, step_s: float = LOOK_INTERVAL_S, steps: int = 3) -> list[str]:
+    def wait(self, step_s: float = CHECK_INTERVAL_S, steps: int = 3) -> list[str]:
         """Let time pass, and return what is logged."""
         with capturedLogs() as events:
             self.clock.pump([step_s] * steps)

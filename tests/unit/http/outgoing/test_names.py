@@ -7,7 +7,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from minicloud.http.outgoing.host_names import DENIAL_S, PATIENCE_S, HostNames, look_up_in_daemon_threads
+from minicloud.http.outgoing.host_names import LOOKUP_WAIT_S, UNKNOWN_NAME_GRACE_S, HostNames, look_up_in_daemon_threads
 
 
 def test_a_lookup_runs_in_a_daemon_thread() -> None:
@@ -86,20 +86,20 @@ def test_a_new_address_is_used_at_once(server) -> None:
 
 def test_the_last_address_is_used_while_the_name_server_is_silent(server) -> None:
     first = server.ask()
-    server.clock.advance(PATIENCE_S)
+    server.clock.advance(LOOKUP_WAIT_S)
     second = server.ask(9001)
     server.clock.advance(0)
     assert (first[1:], second[1:]) == (["192.0.2.7:9011", "complete"], ["192.0.2.7:9001", "complete"])
     server.respond("192.0.2.8")
     third = server.ask()
-    server.clock.advance(PATIENCE_S)
+    server.clock.advance(LOOKUP_WAIT_S)
     assert third[1] == "192.0.2.8:9011", "a late result counts, too"
 
 
 @pytest.mark.parametrize(("number", "is_kept"), [(socket.EAI_AGAIN, True), (socket.EAI_NONAME, False)])
 def test_the_last_address_is_given_up_only_if_the_name_stays_unknown(server, number, is_kept) -> None:
     found = []
-    for pause_s in (3 * DENIAL_S, DENIAL_S, 1):
+    for pause_s in (3 * UNKNOWN_NAME_GRACE_S, UNKNOWN_NAME_GRACE_S, 1):
         server.clock.advance(pause_s)
         events = server.ask()
         server.fail(number)
