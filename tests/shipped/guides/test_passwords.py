@@ -7,7 +7,7 @@ import json
 import shlex
 import shutil
 import sys
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -50,14 +50,15 @@ def example_with(guide: str, words: str) -> Example:
     return next(each for each in document.examples(guide) if words in each.block.text)
 
 
-def files_with(text: str, *folders: Path) -> list[Path]:
-    """Return the files that contain a text. A node may delete a file meanwhile."""
+def files_with(value: str, *folders: Path) -> list[Path]:
+    """Return the files that contain a value: as it is, or in base64, as in a node's log."""
+    forms = (value.encode(), b64encode(value.encode()))
     found = []
     for path in (path for folder in folders for path in folder.rglob("*")):
         try:
-            if path.is_file() and text.encode() in path.read_bytes():
+            if path.is_file() and any(map(path.read_bytes().count, forms)):
                 found.append(path)
-        except FileNotFoundError:
+        except FileNotFoundError:  # A node has deleted it meanwhile.
             continue
     return found
 
@@ -164,7 +165,7 @@ def lose_all_nodes_and_rebuild(reader: Reader, cluster: Cluster) -> None:
     reader.terminal.paste(f"bin/minicloud-backup backup-client backup.pub {backup} < /dev/null")
     assert reader.terminal.status != 0
     assert (list(backup.parent.iterdir()), backup.read_bytes()) == ([backup], good)
-    assert not files_with(MARKER, backup.parent)
+    assert not files_with(FRESH, backup.parent)
 
     reader.follow_production("prod/node1/secret")
     cluster.start(*NAMES)
