@@ -1,6 +1,7 @@
 """Membership changes and leadership transfers (thesis, chapters 3 and 4).
 
-Also members that have moved to other addresses, and how to tell them from copies that run next to their original.
+This module also records the new addresses of members that have moved. It tells them apart from
+clones, which run at the same time as the original.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ Without this wait, if two nodes asked to join at the same moment, one would be r
 
 
 JoinLimit: TypeAlias = Literal["", "move", "replace"]
-"""Keeps a node's own join request from undoing a removal.
+"""Restricts a join request that a node sends by itself, so that the request cannot undo a removal.
 
 ``move``: only record new addresses, and only if that data folder is a member.
 ``replace``: only give a member a new data folder."""
@@ -78,7 +79,7 @@ class Membership:
     def __init__(
         self, node_id: str, driver: Driver, reactor: IReactorTime, own_addresses: Callable[[], tuple[str, str] | None]
     ) -> None:
-        """``own_addresses`` returns those that this node has announced, if any. See Node.announce."""
+        """``own_addresses`` returns the addresses given to Node.announce, or None."""
         self._node_id = node_id
         self._driver = driver
         self._raft = driver.raft
@@ -101,7 +102,10 @@ class Membership:
         return previous != instance_id
 
     def record_wrong_instance(self, node_id: str, instance_id: str) -> None:
-        """Record that a peer's instance id differs from the configured one, unless the configured one runs."""
+        """Record that a peer's instance id differs from the configured one.
+
+        If the configured instance is running, only record that the peer was refused.
+        """
         member = self._raft.log.configuration.get(node_id)
         if member is None or self._driver.links.process_of(member) is None:
             self._wrong_instances[node_id] = instance_id
@@ -132,7 +136,7 @@ class Membership:
         member = Member(
             request.node_id, request.raft_addr, request.http_addr, Suffrage.LEARNER, instance_id=request.instance_id
         )
-        self._check_limit(self._raft.log.configuration, request)
+        self._check_restriction(self._raft.log.configuration, request)
         if self._replaces_data(member):
             if member.node_id == self._node_id:
                 self._driver.links.record_refusal(member.node_id)
@@ -147,7 +151,7 @@ class Membership:
         if before is not None and after is not None:
             _warn_of_change(before, after)
 
-    def _check_limit(self, configuration: Configuration, request: JoinRequest) -> None:
+    def _check_restriction(self, configuration: Configuration, request: JoinRequest) -> None:
         """Reject a request that would have to do more than its ``only`` allows."""
         if request.only and configuration.get(request.node_id) is None:
             raise ChangeRejected(
@@ -164,7 +168,7 @@ class Membership:
         When a member itself asks to join again, ``request.voter`` is ignored: an operator may have made it a permanent learner.
         A request without an instance id comes from an operator.
         """
-        self._check_limit(old, request)
+        self._check_restriction(old, request)
         present = old.get(wanted.node_id)
         gets_vote = request.voter if present is None or not request.instance_id else present.auto_promote
         wanted = evolve(wanted, auto_promote=gets_vote)
@@ -193,7 +197,8 @@ class Membership:
     def _with_new_data(self, old: Configuration, present: Member, wanted: Member) -> Configuration:
         """Return the configuration in which a member starts again as a learner, with a new data folder.
 
-        It is one change, so no crash can leave the cluster without the member, and without knowing whether it may vote.
+        Removing and adding the member is a single change. With two changes, a crash in between
+        could leave the cluster without the member, and with no record of whether it may vote.
         """
         if self._is_running(present) is not False:
             raise ChangePending  # it has come back while this change waited for another
@@ -214,7 +219,8 @@ class Membership:
 
         A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
 
-        A link may outlast its process. So ``id_in_use`` is set only if the old instance has answered since the new one first asked.
+        A link may stay open after its process has died. So ``id_in_use`` is set only if the old
+        instance has answered since the new instance first asked to join.
         """
         network = self._driver.network
         assert network is not None, "it leads"
@@ -278,7 +284,7 @@ class Membership:
 
     async def _change(self, change: ConfigurationChange, deadline_s: float) -> None:
         """Make a change, and return once it is committed."""
-        patient_until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
+        wait_until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
         while True:
             self._check_leads()
             try:
@@ -288,7 +294,7 @@ class Membership:
                     return
                 index, term = self._driver.gate.tell(self._raft.change_configuration, wanted)
             except (ChangePending, TransferPending):
-                self._check_may_wait(patient_until_s, deadline_s)
+                self._check_may_wait(wait_until_s, deadline_s)
                 await self._pause()
                 continue
             except LeaderOnly:
@@ -305,7 +311,7 @@ class Membership:
         if self._raft.role is not Role.LEADER:
             raise NotLeader(self._driver.leader())
 
-    def _check_may_wait(self, patient_until_s: float, deadline_s: float) -> None:
+    def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:
         """Raise ChangeInProgress if the change cannot wait any longer.
 
         A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until ``deadline_s``: during a leadership
@@ -313,7 +319,7 @@ class Membership:
         """
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None
-        if self._reactor.seconds() >= (deadline_s if is_new_leader or is_transferring else patient_until_s):
+        if self._reactor.seconds() >= (deadline_s if is_new_leader or is_transferring else wait_until_s):
             raise ChangeInProgress
 
     async def _until_committed(self, deadline_s: float) -> None:
@@ -480,10 +486,10 @@ def _shielded(work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
 
 
 class Moves:
-    """Finds the addresses that the configuration should have.
+    """Detects members that have moved to new addresses, which the configuration should then list.
 
-    A peer names its addresses in the handshake. It counts as moved only once we have dialled it. We try its listed address first, so a
-    copy cannot take the place of a member that runs.
+    A peer names its addresses in the handshake, but it counts as moved only once we have reached it
+    there. We dial its listed address first, so a clone cannot take the place of a running member.
     """
 
     def __init__(self, node_id: str, driver: Driver, own_addresses: Callable[[], tuple[str, str] | None]) -> None:
@@ -491,7 +497,7 @@ class Moves:
         self._driver = driver
         self._own_addresses = own_addresses
         self._unchecked: dict[str, None] = {node_id: None}
-        """Nodes that may run at other addresses than the committed configuration says."""
+        """Nodes whose actual addresses may differ from those in the committed configuration."""
 
     def link_up(self, node_id: str) -> None:
         """Record that a peer has a new link."""
@@ -505,18 +511,18 @@ class Moves:
         raft = self._driver.raft
         for node_id in list(self._unchecked):
             member = raft.configuration.get(node_id)
-            wanted = None if member is None else self._wanted(member)
+            wanted = None if member is None else self._actual_addresses(member)
             if member is None or wanted is None:
                 del self._unchecked[node_id]
             elif wanted != member.addresses:
                 raft_addr, http_addr = wanted
-                if not self._holder(raft.configuration, node_id, raft_addr):
+                if not self._member_running_at(raft.configuration, node_id, raft_addr):
                     return evolve(member, raft_addr=raft_addr, http_addr=http_addr)
             elif raft.configuration_index <= raft.commit_index:
                 del self._unchecked[node_id]
         return None
 
-    def _wanted(self, member: Member) -> tuple[str, str] | None:
+    def _actual_addresses(self, member: Member) -> tuple[str, str] | None:
         if member.node_id == self._node_id:
             return self._own_addresses()
         process = self._driver.links.process_of(member)
@@ -533,26 +539,30 @@ class Moves:
             driver.links.peer_moved(member, request.raft_addr)
 
     def check(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
-        """Raise ChangeRejected unless the member itself asks for new addresses, and they are free."""
+        """Raise ChangeRejected if the request comes from a clone, or its address is taken.
+
+        Also raise it for a move to an address at which the leader has not reached the member yet.
+        """
         process = self._driver.links.process_of(present)
         named = None if process is None else process.addresses
         if present.node_id == self._node_id:
             named = self._own_addresses() or present.addresses
-        # If a process names no addresses in its handshake, only its address tells it from a copy.
+        # Some processes name no addresses in their handshake. If we have reached such a process at
+        # the listed address, then a request for another address must come from a clone.
         runs_at_listed_address = process is not None and process.reached_at == present.raft_addr
-        is_in_place = runs_at_listed_address and request.raft_addr != present.raft_addr
-        if named != (request.raft_addr, request.http_addr) and (named is not None or is_in_place):
+        original_is_at_listed_address = runs_at_listed_address and request.raft_addr != present.raft_addr
+        if named != (request.raft_addr, request.http_addr) and (named is not None or original_is_at_listed_address):
             self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(
                 f"{present.node_id} already runs, and this is a copy of its data folder. Stop the copy. "
                 "To add its machine, start it with an empty data folder and another node_id."
             )
-        if request.only == "move" and self._wanted(present) is None:
+        if request.only == "move" and self._actual_addresses(present) is None:
             raise ChangeRejected(f"The leader has not reached {present.node_id} at {request.raft_addr} yet.")
-        if holder := self._holder(configuration, present.node_id, request.raft_addr):
+        if holder := self._member_running_at(configuration, present.node_id, request.raft_addr):
             raise ChangeRejected(f"{request.raft_addr} is the address of {holder}.")
 
-    def _holder(self, configuration: Configuration, node_id: str, raft_addr: str) -> str:
+    def _member_running_at(self, configuration: Configuration, node_id: str, raft_addr: str) -> str:
         """Return another member that is listed at that address and still runs there; empty if there is none."""
         for other in configuration.members:
             if other.node_id != node_id and other.raft_addr == raft_addr == self._runs_at(other):

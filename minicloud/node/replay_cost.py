@@ -1,12 +1,13 @@
-"""What a restart would have to replay, and whether a quiet node should spare it that.
+"""Estimates how long a restart would replay the log, and detects the end of a burst of writes.
 
 The cost of a replay is counted in bytes of log. An entry that changes many keys, such as a part of
 an import or the deletion of a prefix, costs more than its size: each key counts like an entry.
 
-A busy node lets that cost grow to a good share of its store, because snapshots take time from its
-writes. When the writes end, that log could stay for months, and be replayed at each start. So a
-node takes a snapshot once a *burst* of writes is over. Each burst counts by itself. So a trickle
-causes no such snapshot, however long it lasts, and even if each of its values is large.
+A busy node lets that cost grow to a sizeable fraction of its store, because snapshots slow down its
+writes. When the writes end, the long log could stay for months, and be replayed at each start. So a
+node takes a snapshot once a *burst* of writes is over. Each burst is measured separately, so a
+trickle of writes never causes such a snapshot, however long it lasts and however large its values
+are.
 
 An example, with a store of 320 MiB:
 
@@ -25,13 +26,15 @@ from __future__ import annotations
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
 
 SAMPLE_S = 1.0
-"""How often the growth of the cost is looked at."""
+"""How often the growth of the cost is sampled."""
 
 BURST_BYTES_PER_S = 64 * 1024
-"""A faster growth is a burst. That is about 250 small writes a second."""
+"""If the cost grows faster than this, the node is in a burst. That is about 250 small writes a
+second."""
 
 QUIET_S = 5.0
-"""A burst is over after this time without one. The parts of a long import follow each other sooner."""
+"""A burst is over when the cost has grown slowly for this long. The pauses between the parts of a
+long import are shorter."""
 
 
 class ReplayCost:
@@ -40,7 +43,8 @@ class ReplayCost:
     def __init__(self, log: RaftLog, applied_index: int, now: float) -> None:
         self._log = log
         self._extra_bytes = 0
-        """What all entries so far cost beyond their size."""
+        """The *extra cost* of all entries so far: what they cost beyond their size, because they
+        change several keys."""
         self._covered_extra_bytes = 0
         """The part of ``_extra_bytes`` that a snapshot covers."""
         self._sampled_at = now
@@ -48,26 +52,26 @@ class ReplayCost:
         self._sampled_extra_bytes = 0
         self._busy_at = now
         self._burst_bytes = 0
-        """The cost of the current burst, as far as no snapshot covers it."""
+        """The part of the current burst's cost that no snapshot covers."""
 
     @property
     def extra_bytes(self) -> int:
-        """What the entries that no snapshot covers cost beyond their size."""
+        """The extra cost of the entries since the last snapshot."""
         return self._extra_bytes - self._covered_extra_bytes
 
     def add_keys(self, count: int) -> None:
-        """Record that some entries have changed so many keys more than one each."""
+        """Record that applied entries have changed ``count`` keys beyond one key per entry."""
         self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
 
     def cover(self, applied_index: int) -> None:
-        """Record that a snapshot of all that is applied begins, or has come from the leader."""
+        """Record that a snapshot covers all applied entries: we began one, or received one."""
         self._covered_extra_bytes = self._extra_bytes
         self._sampled_extra_bytes = self._extra_bytes
         self._sampled_index = applied_index
         self._burst_bytes = 0
 
     def sample(self, applied_index: int, now: float) -> None:
-        """Look whether the node is in a burst, unless that was just done."""
+        """Check whether the node is in a burst, at most once in SAMPLE_S."""
         elapsed_s = now - self._sampled_at
         if elapsed_s < SAMPLE_S:
             return

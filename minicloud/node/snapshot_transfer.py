@@ -1,8 +1,9 @@
-"""Snapshots on their way from the leader to a follower.
+"""Transfers snapshots from the leader to followers (paper, section 7).
 
-Sending the newest snapshot to followers that need entries no longer in the log (paper, section 7).
+``SnapshotSender`` sends the newest snapshot to each follower that needs entries which are no longer
+in the log.
 
-Receiving a snapshot from the leader: each chunk is written to disk, and its records are added to a new store.
+``SnapshotReceiver`` writes each received chunk to disk, and adds its records to a new store.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ RESPONSE_TIMEOUT_S = 10.0
 """How long to wait for a response before giving up a transfer. Consensus then probes the follower again."""
 
 MAX_CHUNKS_IN_FLIGHT = 24
-"""Limit on the unconfirmed chunks for one follower. In base64, that is as much as it may have of entries: 8 MiB."""
+"""Limit on the unconfirmed chunks for one follower. In base64, they take 8 MiB, which is also the
+limit on the entries in flight to a follower."""
 
 SILENCE_S = 12.0
 """How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's RESPONSE_TIMEOUT_S."""
@@ -55,7 +57,8 @@ class _OutgoingTransfer:
     sent_offset: int = 0
     """Where the next chunk begins."""
     window: int = 0
-    """How many chunks may be in flight. It grows by one with each that the follower stores, so no drain reads many at once."""
+    """How many chunks may be in flight. The window grows by one for each chunk that the follower
+    stores, so that no drain has to read many chunks at once."""
     is_retry_due: bool = True
     """Whether to send the chunk at ``offset``, whatever is in flight."""
 

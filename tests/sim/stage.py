@@ -89,8 +89,8 @@ def isolate(world: World, node_id: str) -> None:
 def rejoin(world: World, node_id: str) -> None:
     """Undo :func:`isolate`."""
     for other in others(world, node_id):
-        world.network.mend(node_id, other)
-        world.network.mend(other, node_id)
+        world.network.heal(node_id, other)
+        world.network.heal(other, node_id)
 
 
 # Requests
@@ -303,7 +303,7 @@ def write_large_values(world: World) -> None:
 def check(world: World) -> None:
     """End all faults and start all nodes. Then writes must succeed, states must be equal, and the history linearizable."""
     world.network.script = None
-    world.network.mend_all()
+    world.network.heal_all()
     world.clients.response_loss = 0.0
     for node_id, machine in sorted(world.machines.items()):
         machine.disk.heal()

@@ -48,7 +48,7 @@ class TrueUndo:
     back_already: set[str] = field(factory=set)
     """Those of them that have their old value again. An undo of several steps counts them as done: it may have written them itself."""
     skipped: set[str] = field(factory=set)
-    """The keys that the undo of a prefix spares, because they expire or are held."""
+    """The keys that the undo of a prefix skips, because they expire or are held."""
     uncertain: set[str] = field(factory=set)
     """The keys of which a store need not know enough."""
     of_others: set[str] = field(factory=set)

@@ -1,7 +1,9 @@
 """Keeps one application from taking all of the *capacity* for leases, for the waiters of locks, or for remembered outcomes.
 
-In the last tenth of a capacity, a token gets more only while it holds less than is free. So the token that has filled the rest gets
-nothing, the others go on, and none of them can take all. The administrator is not limited. The leader decides before it proposes.
+Once 90 % of a capacity is used, a token gets more only while it holds less than what is still free.
+So a token that has filled the 90 % gets nothing more, other tokens can continue, and none of them
+can take all that is left. The administrator is not limited. The leader checks this before it
+proposes.
 
 An example, with a capacity of 1,000 leases. One token leaks them, and is stopped at 900. A second token can still take 50: it then holds
 as many as are free. A third can take 25.
@@ -28,13 +30,16 @@ OPEN_SHARE = 0.9
 
 
 def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
-    """Return whether a token that holds so much gets no more. ``used`` is what all hold, and ``reserve`` is free beyond the limit."""
+    """Return whether a token that already holds ``held`` must be refused more.
+
+    ``used`` is what all tokens hold together. ``reserve`` is additional capacity beyond ``limit``.
+    """
     free = limit + reserve - used
     return used >= OPEN_SHARE * limit and held >= max(1, free)
 
 
 class FairShare:
-    """Counts the leases and the waiters that each owner has asked for, until its commands are applied."""
+    """Enforces the fair shares. Leases and waiters that are only proposed count, too."""
 
     def __init__(self, store: Callable[[], Store], limits: StoreLimits) -> None:
         self._store = store
@@ -61,7 +66,7 @@ class FairShare:
         held = store.leases.counts[command.owner] + asked_by_owner
         if has_its_share(held, len(store.leases) + asked_by_all, leases.MAX_LEASES):
             return ShareTaken(held, "leases")
-        # In a small store, the bytes end before MAX_LEASES is reached.
+        # A small store runs out of bytes before MAX_LEASES is reached.
         limit = self._limits.smallest()
         lease_bytes = leases.lease_bytes(command)
         held_bytes = store.leases.sizes[command.owner] + asked_by_owner * lease_bytes
@@ -85,7 +90,10 @@ def _may_join_queue(store: Store, command: Acquire) -> bool:
 
 
 def _counted(asked: Counter[int], owner: int, on_outcome: OnOutcome) -> OnOutcome:
-    """Count a command of that owner, and return a callback that takes the count back before it calls ``on_outcome``."""
+    """Count a pending command of that owner.
+
+    Return a callback that removes the command from the count, and then calls ``on_outcome``.
+    """
     asked[owner] += 1
     return partial(_applied, asked, owner, on_outcome)
 

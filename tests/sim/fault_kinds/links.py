@@ -28,7 +28,7 @@ def cut_one_way(run: Run, fault: Fault) -> Undo:
     if fault.amount < 0.5:
         ends = ends[::-1]
     network.cut(*ends)
-    return lambda: network.mend(*ends)
+    return lambda: network.heal(*ends)
 
 
 def isolate(run: Run, fault: Fault) -> Undo:
@@ -59,11 +59,11 @@ def cut_all(run: Run, pairs: list[tuple[str, str]]) -> Undo:
     for pair in pairs:
         network.cut(*pair)
 
-    def mend() -> None:
+    def heal() -> None:
         for pair in pairs:
-            network.mend(*pair)
+            network.heal(*pair)
 
-    return mend
+    return heal
 
 
 def reset_links(run: Run, fault: Fault) -> Undo:

@@ -114,7 +114,7 @@ def waiting_writes_reported_lost(patcher: Patcher) -> None:
         original(driver, ready)
         proposals = driver.proposals
         if driver.raft.role is not Role.LEADER:
-            for batch in (*proposals._batches, *proposals._older):
+            for batch in (*proposals._batches, *proposals._earlier_term_batches):
                 proposals._fail(filter(None, batch.proposals), ProposalLost(None))
                 batch.proposals[:] = [None] * len(batch.proposals)
             proposals._drop_settled()

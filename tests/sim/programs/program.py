@@ -67,7 +67,7 @@ class Call:
     """Empty for a read."""
     has_steps: bool = False
     """Whether it may write in several revisions, and fail after some."""
-    spares_later_writes: bool = False
+    keeps_later_writes: bool = False
     """Whether its later steps must leave alone the keys that have changed since its first."""
     only_server: str | None = None
     """The one server that is asked. None for a client, which tries them all."""
@@ -159,12 +159,12 @@ class Program:
         refusals: Refusals = (),
         extra_s: float = 0.0,
         has_steps: bool = False,
-        spares_later_writes: bool = False,
+        keeps_later_writes: bool = False,
         only_server: str | None = None,
     ) -> Call:
         """Call ``send`` with a new note, as in ``call``. At the end of the run, the write must have taken effect as often as it said."""
         call = Call(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
-        call.spares_later_writes = spares_later_writes
+        call.keeps_later_writes = keeps_later_writes
         call.only_server = only_server
         self.fleet.writes.append(call)
         await self._finish(call, send(call.note), refusals, extra_s)
@@ -292,7 +292,7 @@ def check_effects(call: Call, log: Log) -> None:
     is_repeated = len(revisions) > 1 and not call.has_steps
     if is_repeated or (call.effects is not None and not set(revisions) <= set(call.effects)):
         raise Violation(COUNTS_ONCE, f"it took effect at {revisions}: {call}")
-    if call.spares_later_writes:
+    if call.keeps_later_writes:
         for step in effects[1:]:
             between = log.model.changes[effects[0].index : step.index]
             overwritten = {change.key for changes in between for change in changes} & step.changes.keys()

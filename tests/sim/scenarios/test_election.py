@@ -272,7 +272,7 @@ def test_an_isolated_follower_returns_without_an_election(way, is_behind):
     assert follower.role is Role.PRE_CANDIDATE
     assert (follower.log.last_index < leader.raft.log.last_index) == is_behind
     for pair in LINKS_OF_N3[way]:
-        world.network.mend(*pair)
+        world.network.heal(*pair)
     world.until(lambda: follower.commit_index == leader.raft.commit_index, ELECTION_S, "n3 catches up")
     world.run(3)
     assert {process.raft.current_term for process in world.up} == {term}

@@ -169,7 +169,7 @@ def test_a_founder_that_lost_its_disk_waits_while_it_is_cut_off() -> None:
     status = world.process("n1").node.status()
     assert status.cluster_id == ""
     assert "creates no cluster yet" in status.problem
-    world.network.mend_all()
+    world.network.heal_all()
     wait_until_rejoined(world, old)
 
 

@@ -13,7 +13,7 @@ from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node import watches as watches_module
 from minicloud.node.errors import ChangesCompacted, NodeStopping
 from minicloud.node.reads import MAX_COMPLETED
-from minicloud.node.watches import MAX_TOLD, Watches
+from minicloud.node.watches import MAX_NOTIFIED, Watches
 from tests.sim.stage import (
     SMALL,
     Traffic,
@@ -93,10 +93,10 @@ def test_a_watcher_is_told_once_for_all_changes_of_a_drain():
 
 def test_thousands_of_watchers_of_a_key_are_told_a_few_hundred_at_a_time():
     stage = Watched()
-    readers = [Reader(stage.watch, K) for _ in range(2 * MAX_TOLD + 1)]
+    readers = [Reader(stage.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
     stage.apply(Put("k", b"1"))
     assert stage.watches.notify()
-    assert sum(reader.calls for reader in readers) == MAX_TOLD
+    assert sum(reader.calls for reader in readers) == MAX_NOTIFIED
     assert stage.watches.notify()
     assert not stage.watches.notify()
     assert all(reader.seen == [(1, 0, "k")] for reader in readers)
@@ -105,7 +105,7 @@ def test_thousands_of_watchers_of_a_key_are_told_a_few_hundred_at_a_time():
 def test_a_node_tells_thousands_of_readers_without_waiting_for_another_write():
     world = world_of(1)
     node = elect(world).node
-    watchers = [Reader(node.watch, K) for _ in range(2 * MAX_TOLD + 1)]
+    watchers = [Reader(node.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
     done = [node.wait_applied(node.store.applied_index + 1, 5.0) for _ in range(3 * MAX_COMPLETED)]
     write(world, "k")
     world.until(lambda: all(read.called for read in done) and all(each.seen for each in watchers), 0.001, "all know")

@@ -161,7 +161,7 @@ def test_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(tho
 
 def _used(files):
     files.capacity = 1 << 40
-    return files.capacity - files.room()
+    return files.capacity - files.free_bytes()
 
 
 def _use_up(pair):

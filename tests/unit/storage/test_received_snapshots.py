@@ -202,7 +202,7 @@ def test_a_received_snapshot_can_be_aborted_or_installed_once(files, storage):
 
 
 def test_a_snapshot_larger_than_the_free_space_is_rejected_at_once(storage, files, monkeypatch):
-    monkeypatch.setattr(files, "room", lambda: 1000)
+    monkeypatch.setattr(files, "free_bytes", lambda: 1000)
     with pytest.raises(DiskFull, match="no room for a snapshot of 1001 bytes: 1000 bytes are free"):
         storage.receive_snapshot(meta(50), 1001)
     assert snapshots_on_disk(files) == []
@@ -210,7 +210,7 @@ def test_a_snapshot_larger_than_the_free_space_is_rejected_at_once(storage, file
 
 
 def test_a_real_disk_reports_its_free_space(tmp_path):
-    assert RealFiles(tmp_path).room() > 0
+    assert RealFiles(tmp_path).free_bytes() > 0
 
 
 def test_a_large_aborted_snapshot_is_removed_in_slices(files, storage, monkeypatch):

@@ -116,7 +116,7 @@ class StorageMachine(RuleBasedStateMachine):
     def limit_the_disk(self, room: int | None) -> None:
         files = self.pair.files
         files.capacity = 1 << 40
-        files.capacity = None if room is None else files.capacity - files.room() + room
+        files.capacity = None if room is None else files.capacity - files.free_bytes() + room
 
     @invariant()
     def knows_its_log(self) -> None:

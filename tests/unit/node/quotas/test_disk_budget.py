@@ -48,7 +48,7 @@ def fill(world, keys=100):
 
 
 def used_bytes(process):
-    return DISK - process.disk.files.room()
+    return DISK - process.disk.files.free_bytes()
 
 
 def test_the_automatic_limit_respects_the_smaller_of_memory_and_disk():

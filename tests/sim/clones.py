@@ -1,7 +1,7 @@
-"""Processes that run on copies of data folders. None of them may get a link.
+"""Clones: processes that run on copies of data folders. None of them may get a link.
 
-The guide names the copies that cannot be detected: those that first meet a member that cannot know. Here, a copy reaches only members
-that can, until it has found out that it is a copy.
+The guide says that a clone cannot be detected if the first member that it meets has no way to tell.
+So here, a clone reaches only members that can tell, until it has found out that it is a clone.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Duplicate(Process):
-    """A second process of a member, on a machine that nobody else uses. It is switched off once it knows that it is a copy."""
+    """A second process of a member, on an unused machine. It stops once it is detected."""
 
     def _after(self, what: str) -> None:
         self.world.check(self, self.world.invariants.after)
@@ -38,8 +38,8 @@ class Duplicate(Process):
             self.world.network.process_ended(self, is_told=True)
 
 
-class Copies:
-    """All copies of a run."""
+class Clones:
+    """All clones of a run."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -59,27 +59,27 @@ class Copies:
         duplicate.run("start", duplicate.start)
         return duplicate
 
-    def is_copy(self, process: Process) -> bool:
-        """Return whether a process runs on a copy. Raft's invariants do not apply to it."""
+    def is_clone(self, process: Process) -> bool:
+        """Return whether a process is a clone. Raft's invariants do not apply to clones."""
         return isinstance(process, Duplicate) or process.instance_id in self.witnesses
 
     def may_meet(self, one: Process, other: Process) -> bool:
         """Return whether lines may pass between two processes now."""
         return not (self._duplicates or self.witnesses) or (self._can_tell(one, other) and self._can_tell(other, one))
 
-    def _can_tell(self, member: Process, copy: Process) -> bool:
-        if not self.is_copy(copy) or copy.presence.is_excluded:
+    def _can_tell(self, member: Process, clone: Process) -> bool:
+        if not self.is_clone(clone) or clone.presence.is_excluded:
             return True
-        if not isinstance(copy, Duplicate):
-            return member in self.witnesses[copy.instance_id]
-        linked = member.linked(copy.node_id)
-        return linked is not None and linked.instance_id == copy.instance_id
+        if not isinstance(clone, Duplicate):
+            return member in self.witnesses[clone.instance_id]
+        linked = member.linked(clone.node_id)
+        return linked is not None and linked.instance_id == clone.instance_id
 
-    def check(self, copy: Process) -> None:
-        """Check that a copy has no link, and is not listed. Raises Violation."""
+    def check(self, clone: Process) -> None:
+        """Check that a clone has no link, and is not listed. Raises Violation."""
         for node_id, machine in sorted(self._world.machines.items()):
-            if copy.linked(node_id) is not None:
-                raise Violation("a member has one body", f"{copy.name} runs on a copy, and has a link with {node_id}")
-            member = machine.process and machine.process.raft.configuration.get(copy.node_id)
-            if isinstance(copy, Duplicate) and member and member.raft_addr == copy.machine.raft_addr:
-                raise Violation("a member has one body", f"{node_id} lists the address of the copy {copy.name}")
+            if clone.linked(node_id) is not None:
+                raise Violation("a member has one process", f"{clone.name} is a clone, and has a link with {node_id}")
+            member = machine.process and machine.process.raft.configuration.get(clone.node_id)
+            if isinstance(clone, Duplicate) and member and member.raft_addr == clone.machine.raft_addr:
+                raise Violation("a member has one process", f"{node_id} lists the address of the clone {clone.name}")
