@@ -9,10 +9,11 @@ import { checkForNews } from "./lists/news.js";
 import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
 import { startRights } from "./rights.js";
+import { startServices } from "./services/view.js";
 import { startToken } from "./token.js";
 import { startMasks } from "./values/masks.js";
 
-const VIEWS = ["cluster", "keys", "recent", "locks"];
+const VIEWS = ["cluster", "keys", "recent", "locks", "services"];
 
 startToken({ mayLeave: mayLeaveEditor });
 startRights();
@@ -21,6 +22,7 @@ const keys = startKeys();
 startViews();
 startRecent();
 startLocks();
+const services = startServices();
 const cluster = startCluster();
 const live = startLive((state) => cluster.onStale(state === "stale" ? live.lastHeard() : null));
 startFeed({
@@ -28,6 +30,7 @@ startFeed({
   onCluster(state) {
     cluster.onCluster(state);
     keys.onCluster(state);
+    services.onCluster(state);
     checkForNews(state);
   },
   onResponse: live.responded,
@@ -36,7 +39,7 @@ startFeed({
   onResume: live.resume,
 });
 
-/** Shows the view named in the URL's hash: "#cluster", "#keys", "#keys/…", "#recent" or "#locks". */
+/** Shows the view named in the URL's hash: "#cluster", "#keys", "#keys/…", "#recent", "#recent/…", "#locks" or "#services". */
 function startViews() {
   const show = () => {
     const hash = location.hash.slice(1);

@@ -16,6 +16,7 @@ from tests.dashboard.colours import contrast
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.proxy import Proxy
+from tests.dashboard.services_page import FAILED, WAITING, ServicesPage, publish_on_fakes, record
 
 MIN_CONTRAST = 4.5
 MIN_CONTRAST_OF_LARGE_TEXT = 3.0
@@ -168,3 +169,14 @@ async def test_keys_values_and_the_editor_are_readable(browser: Browser, degrade
 async def test_an_empty_tree_is_readable(browser: Browser, nodes: FakeNodes) -> None:
     keys = await KeysPage.open(browser, nodes)
     await assert_readable(keys.page, "No keys yet", "Create a key")
+
+
+@pytest_twisted.ensureDeferred
+async def test_services_are_readable(browser: Browser, nodes: FakeNodes) -> None:
+    page = (await ServicesPage.open(browser, nodes.url())).page
+    await page.until_text("no-services-title", "No services yet")
+    await assert_readable(page, "No services yet", "cloudctl run shop/ --service shop -- ./server")
+    for service, fields in (("blog", {}), ("mail", WAITING), ("shop", FAILED)):
+        publish_on_fakes(nodes, service, "web1", record(**fields))
+    await page.until_text("services-count", "1 of 3")
+    await assert_readable(page, "Up to date", "Not up to date", "Failed", "waiting", "POOL", "1")

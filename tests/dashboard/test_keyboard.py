@@ -7,6 +7,7 @@ from tests.dashboard.browser import SHIFT, Browser, Page
 from tests.dashboard.cluster_page import CONFIRMING, changes, open_cluster, open_details
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.services_page import FAILED, ServicesPage, publish_on_fakes, record
 
 NOWHERE = "body"
 FOCUS = """((one) => {
@@ -23,7 +24,7 @@ FOCUS = """((one) => {
 })(document.activeElement)"""
 """The name of the focused element, whether the focus is visible, and whether the element is. A transparent field counts as its label."""
 
-HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "show-secrets", "summary", "to-docs"]
+HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "to-services", "show-secrets", "summary", "to-docs"]
 DETAILS = ["Details of node1", "Details of node2", "Details of node3"]
 CARDS = [
     DETAILS[0],
@@ -184,3 +185,20 @@ async def test_the_token_is_entered_with_the_keyboard(browser: Browser, nodes: F
     await page.until(f"!{is_open}")
     await page.until_text("token-state", "(admin)")
     assert await visible_focus(page) == "summary"
+
+
+@pytest.mark.parametrize(("width", "height"), SIZES)
+@pytest_twisted.ensureDeferred
+async def test_a_service_and_its_link_are_reached_by_keyboard(
+    browser: Browser, nodes: FakeNodes, width: int, height: int
+) -> None:
+    publish_on_fakes(nodes, "shop", "web1", record(**FAILED))
+    page = (await ServicesPage.open(browser, nodes.url(), width=width, height=height)).page
+    await page.until_text("services-list", "web1")
+    await page.evaluate("document.getElementById('to-docs').focus()")
+    await tab(page)
+    for is_open in (False, True):
+        await page.press("Enter")
+        assert await page.evaluate("document.querySelector('.service details').open") == is_open
+    await tab(page)
+    assert await page.evaluate("document.activeElement.textContent") == "Changes under shop/ after revision 12"

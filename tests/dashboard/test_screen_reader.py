@@ -12,6 +12,7 @@ from tests.dashboard.cluster_page import STALE, click_on_card, open_details
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.proxy import Proxy
+from tests.dashboard.services_page import FAILED, ServicesPage, publish_on_fakes, record
 
 READY = (
     "document.getElementById('live-text').textContent === 'Live' && document.querySelectorAll('.node').length === 3"
@@ -113,3 +114,14 @@ async def test_keys_work_with_a_screen_reader(browser: Browser, nodes: FakeNodes
         await page.click(f"to-{view}")
         await page.until(f"!document.getElementById('{view}').hidden")
         await assert_readable(page, "Prefix", announced=(f"{view}-message",))
+
+
+@pytest_twisted.ensureDeferred
+async def test_services_work_with_a_screen_reader(browser: Browser, nodes: FakeNodes) -> None:
+    publish_on_fakes(nodes, "shop", "web1", record(**FAILED))
+    page = (await ServicesPage.open(browser, nodes.url())).page
+    await page.until_text("services-list", "web1")
+    announced = ("services-alert", "services-count", "services-message")
+    tree = await assert_readable(page, "Services", "Changes under shop/ after revision 12", announced=announced)
+    assert [node.name for node in tree.with_role("table")] == ["Instances of shop"]
+    assert "shop Failed 0 of 1 current" in [node.name for node in tree.focusable()]

@@ -6,6 +6,7 @@ import pytest_twisted
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.services_page import FAILED, ServicesPage, publish_on_fakes, record
 
 SIZES = [(360, 740), (345, 640), (320, 568)]
 """In CSS pixels: phones, one with a scroll bar, and the smallest required size (WCAG 2, section 1.4.10)."""
@@ -77,3 +78,16 @@ async def test_the_token_field_does_not_cover_the_header(
             f"{OVERLAP}(document.getElementById('token-form'), document.querySelector({part!r}))"
         ), part
     assert await page.evaluate(f"{OVERFLOWING}(document.getElementById('token-form'))") == []
+
+
+@pytest.mark.parametrize(("width", "height"), SIZES)
+@pytest_twisted.ensureDeferred
+async def test_long_names_stay_in_the_card_of_their_service(
+    browser: Browser, nodes: FakeNodes, width: int, height: int
+) -> None:
+    long = "x" * 100
+    publish_on_fakes(nodes, long, long, record(**FAILED | {"lacks": (long,), "reason": long, "prefixes": (long,)}))
+    page = (await ServicesPage.open(browser, nodes.url(), width=width, height=height)).page
+    await page.until_text("services-list", long)
+    assert await page.evaluate(f"{OVERFLOWING}(document.querySelector('.service'))") == []
+    assert await page.evaluate("document.documentElement.scrollWidth") <= width

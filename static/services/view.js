@@ -1,0 +1,146 @@
+// The Services view, and the mark in the header that every view shows for a failed service.
+//
+// The records are polled. A watch would send 100 events a second for 1,000 instances, would need a
+// connection for each prefix of the token, and would not report that an instance has fallen silent.
+
+import { ErrorResponse, isRequestError } from "../api.js";
+import { $, setText, showMessage } from "../dom.js";
+import { readFailure } from "../keys/messages.js";
+import { spelledOut } from "../keys/names.js";
+import { onRights } from "../rights.js";
+import { count } from "../text.js";
+import { showCards } from "./cards.js";
+import { listRecords, readablePrefixes } from "./listing.js";
+import { servicesIn } from "./overview.js";
+
+/** @import { Service } from "./overview.js" */
+
+/** The pause between two reads while this view is shown, and while another view is. */
+const SHOWN_PAUSE_MS = 1000;
+const BACKGROUND_PAUSE_MS = 4000;
+/** How many services the header names. */
+const MAX_NAMED = 3;
+
+/** @type {Service[]} */
+let services = [];
+/** What the node has last told about itself. */
+let node = { appliedIndex: 0, hasLeader: true };
+/**
+ * The node's applied index at the start of the last read that succeeded.
+ * @type {number | null}
+ */
+let readIndex = null;
+let hasRights = false;
+/** Counts the calls of `restart`. A response is ignored if there has been one since its request. */
+let restarts = 0;
+let timer = 0;
+
+export function startServices() {
+  onRights(() => {
+    hasRights = true;
+    readIndex = null;
+    restart();
+  });
+  // The prefixes of a new token are not known until its rights have been read.
+  byId("token-form").addEventListener("submit", () => {
+    hasRights = false;
+    restart();
+  });
+  let wasShown = isShown();
+  addEventListener("hashchange", () => {
+    if (isShown() && !wasShown) restart();
+    wasShown = isShown();
+  });
+  document.addEventListener("visibilitychange", restart);
+  return { onCluster };
+}
+
+/** @param {{status: {applied_index: number, leader_id: string | null}}} state */
+function onCluster({ status }) {
+  node = { appliedIndex: status.applied_index, hasLeader: Boolean(status.leader_id) };
+  byId("services-stale").hidden = node.hasLeader;
+}
+
+/** @param {string} id */
+function byId(id) {
+  return /** @type {HTMLElement} */ ($(id));
+}
+
+function isShown() {
+  return !byId("services").hidden;
+}
+
+function restart() {
+  restarts += 1;
+  clearTimeout(timer);
+  if (hasRights && !document.hidden) refresh();
+}
+
+/** Reads and shows the records, and schedules the next read. */
+async function refresh() {
+  const own = restarts;
+  const { appliedIndex, hasLeader } = node;
+  // If there were no records, and nothing has been written since, the header needs no read.
+  const isNeeded = isShown() || services.length > 0 || appliedIndex !== readIndex;
+  try {
+    if (isNeeded) {
+      // The node's own copy is good enough for the header, and costs the leader nothing.
+      const items = await listRecords({ isStale: !isShown() || !hasLeader });
+      if (own !== restarts) return;
+      readIndex = appliedIndex;
+      show(servicesIn(items));
+    }
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    if (own !== restarts) return;
+    if (error instanceof ErrorResponse && ["unauthorized", "forbidden"].includes(error.code)) {
+      showRefusal(error);
+      return; // Only another token can help, and that restarts the reads.
+    }
+    showOutOfDate(/** @type {Error} */ (error));
+  }
+  timer = setTimeout(refresh, isShown() ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
+}
+
+/** @param {Service[]} found */
+function show(found) {
+  services = found;
+  showInHeader(services.filter(({ needsAttention }) => needsAttention));
+  showCards(services);
+  const mayRead = readablePrefixes().length > 0;
+  byId("no-services").hidden = services.length > 0;
+  setText("no-services-title", mayRead ? "No services yet" : "Your token may not read any service");
+  byId("no-services-rights").hidden = mayRead;
+  setText("services-count", services.length === 0 ? "" : summaryOf(services));
+  showMessage("services-message", "none", "");
+}
+
+/** @param {Error} error */
+function showOutOfDate(error) {
+  setText("services-count", "");
+  showMessage("services-message", "bad", `The list is out of date. ${error.message}`);
+}
+
+/** @param {ErrorResponse} error */
+function showRefusal(error) {
+  show([]);
+  byId("no-services").hidden = true;
+  // `readFailure` opens the token box. Another view may need no token, so it must not get that box.
+  if (isShown()) showMessage("services-message", "bad", readFailure(error, "services", restart));
+}
+
+/** @param {Service[]} all */
+function summaryOf(all) {
+  const done = all.filter(({ result }) => result === "done");
+  return `${count(done.length)} of ${count(all.length)} up to date`;
+}
+
+/** @param {Service[]} failed */
+function showInHeader(failed) {
+  const names = failed.slice(0, MAX_NAMED).map(({ name }) => spelledOut(name));
+  const more = failed.length > MAX_NAMED ? ` and ${count(failed.length - MAX_NAMED)} more` : "";
+  const text = failed.length === 0 ? "" : `Failed or down: ${names.join(", ")}${more}`;
+  setText("services-alert", text);
+  setText("services-mark", failed.length === 0 ? "" : count(failed.length));
+  byId("to-services").title = text;
+}
