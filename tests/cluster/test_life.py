@@ -197,7 +197,7 @@ def test_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(tmp
         assert failed.stderr.startswith(
             f"minicloud: {node.config}: data_dir: no room to write {Path('data/n')}{os.sep}"
         )
-        assert failed.stderr.endswith("; make room, and start this node again\n")
+        assert failed.stderr.endswith("; free some disk space, and start this node again\n")
         full.unlink()
         node.start(PYTHONPATH=path).wait_ready()
         node.put("a", b"old")
