@@ -5,6 +5,6 @@ from minicloud.storage.errors import DiskFull, FolderUnreachable
 
 
 def test_a_missing_permission_is_not_taken_for_a_full_disk():
-    assert "make room" in _storage_reason(DiskFull("no room to write a file"))
+    assert "free some disk space" in _storage_reason(DiskFull("no room to write a file"))
     reason = _storage_reason(FolderUnreachable("cannot open a file: Permission denied"))
-    assert "permissions" in reason and "make room" not in reason
+    assert "permissions" in reason and "free some disk space" not in reason
