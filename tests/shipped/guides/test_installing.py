@@ -113,11 +113,17 @@ def test_one_line_installs_and_runs_tests(shell: str, clone: Path) -> None:
     assert re.search(r"^\d+ passed in", output, re.MULTILINE)
 
 
-@pytest.mark.parametrize("mark", ["wheel", "git"])
-def test_a_cluster_runs_without_a_checkout(mark: str, repository: Path, clone: Path, tmp_path: Path) -> None:
-    command = in_shell("sh", mark)
-    scripts, elsewhere = tmp_path / "environment" / "bin", tmp_path / "elsewhere"
-    venv.create(scripts.parent, with_pip=True, symlinks=True)
+@pytest.mark.parametrize(
+    ("shell", "mark"),
+    [("sh", "wheel"), ("sh", "git"), pytest.param("PowerShell", "wheel", marks=pytest.mark.powershell)],
+)
+def test_a_cluster_runs_without_a_checkout(
+    shell: str, mark: str, repository: Path, clone: Path, tmp_path: Path
+) -> None:
+    command = in_shell(shell, mark)
+    scripts = tmp_path / "environment" / ("Scripts" if sys.platform == "win32" else "bin")
+    elsewhere = tmp_path / "elsewhere"
+    venv.create(scripts.parent, with_pip=True, symlinks=sys.platform != "win32")
     elsewhere.mkdir()
     run(command, clone if mark == "wheel" else elsewhere, offline(scripts, REPOSITORY=repository.as_uri()))
     shutil.rmtree(clone)
