@@ -1,5 +1,5 @@
 # Node 2 of the cluster in compose.yml, where "node1", "node2" and "node3" are names that containers can look up.
-# Its cluster_secret and bootstrap_expect come from there too (MINICLOUD_CLUSTER_SECRET, MINICLOUD_BOOTSTRAP_EXPECT).
+# compose.yml also sets MINICLOUD_CLUSTER_SECRET and MINICLOUD_BOOTSTRAP_EXPECT.
 node_id: node2
 listen_addr: 0.0.0.0:9001         # inside the container; compose.yml publishes it on 127.0.0.1:9002 only
 advertise_addr: node2:9001        # HTTP, as the other nodes reach it
