@@ -117,7 +117,7 @@ def test_a_parenthesis_does_not_end_a_block_of_a_batch_file(cloudctl: Cloudctl, 
     Path(batch_file).write_text(
         f'@echo off\nif exist show.py (\n  "{sys.executable}" show.py %*\n) else (\n  exit 1\n)\n'
     )
-    arguments = ["length(@)", ")", "a(b", "a (b)", "(a)\\", '{"a":"f(x)"}', "last"]
+    arguments = ["length(@)", ")", "(a", "a(b", "a (b)", "(a)\\", '{"a":"f(x)"}', "last"]
     done = cloudctl(*command.split(), "--", batch_file, *arguments)
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout) == arguments

@@ -88,7 +88,7 @@ def line_for(script: str, *arguments: str) -> str:
     ],
 )
 def test_a_parenthesis_that_would_end_a_block_is_quoted(script: str) -> None:
-    assert line_for(script, "length(@)", "(a", "b") == '"length(@)" (a b'
+    assert line_for(script, "length(@)", "b") == '"length(@)" b'
 
 
 @pytest.mark.parametrize(
@@ -112,6 +112,12 @@ def test_a_parenthesis_that_would_end_a_block_is_quoted(script: str) -> None:
 )
 def test_any_other_parenthesis_stays_unquoted(script: str) -> None:
     assert line_for(script, "length(@)") == "length(@)"
+
+
+def test_an_opening_parenthesis_is_quoted_only_for_a_program_in_a_block() -> None:
+    assert line_for("(tool %*)", "(a") == '"(a"'
+    assert line_for("(echo %*)", "(a") == "(a"
+    assert line_for("tool %*", "(a") == "(a"
 
 
 def test_a_parenthesis_beside_quotes_is_refused_only_if_it_ends_a_block() -> None:
