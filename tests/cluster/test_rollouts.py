@@ -62,7 +62,7 @@ def start(node: Node, kv: Client, tmp_path: Path) -> Iterator[Start]:
 
 
 def passed(service: Service) -> Service:
-    """Wait until the first copy has passed."""
+    """Wait until the first process has passed."""
     wait_for((service.folder / "cache").exists, "the cache", START_LIMIT_S)
     service.wait_for_event("started")
     return service
@@ -88,6 +88,7 @@ def test_a_typo_is_survived_and_so_is_a_reboot_while_it_is_stored(kv: Client, st
     good = {"HOST": "db1"}
     bad = {"HOST": "db1", "EXIT": "secret"}
     service = passed(start("one", *WATCHED))
+    before = kv.head("shop/host")
     typo = kv.put("shop/exit", "secret").revision
     service.wait_for_message("has passed")
     assert f"Revision {typo} has failed: the program ended with status 9. Changed: APP_EXIT." in service.messages()
@@ -97,7 +98,9 @@ def test_a_typo_is_survived_and_so_is_a_reboot_while_it_is_stored(kv: Client, st
 
     rebooted = start("rebooted", *WATCHED, *ROLLING, "--cache", "../one/cache")
     rebooted.wait_for_message("has passed")
-    wait_for_reports(kv, f"failed: revision {typo}: the program ended with status 9")
+    wait_for_reports(
+        kv, f"failed: revision {typo}: the program ended with status 9 (runs revision {before}, lacks APP_EXIT)"
+    )
     kv.delete("shop/exit")
     wait_for_reports(kv)
     assert rebooted.quit(7) == 7
@@ -106,16 +109,17 @@ def test_a_typo_is_survived_and_so_is_a_reboot_while_it_is_stored(kv: Client, st
 
 def test_invalid_settings_are_reported_and_do_not_prevent_a_start(kv: Client, start: Start) -> None:
     kill(passed(start("one", *HARDLY_WATCHED)))
+    before = kv.head("shop/host")
     revision = kv.put("shop/host", "db\0").revision
     rebooted = start("rebooted", *HARDLY_WATCHED, *ROLLING, "--cache", "../one/cache")
     rebooted.wait_for_start(HOST="db1")
     reason = "these settings cannot become variables: 'shop/host': the value has a NUL byte"
-    wait_for_reports(kv, f"failed: revision {revision}: {reason}")
+    wait_for_reports(kv, f"failed: revision {revision}: {reason} (runs revision {before})")
     assert rebooted.quit(0) == 0
     assert kv.count(REPORTS) == 0
 
 
-def test_a_first_copy_that_ends_gives_its_status_and_leaves_a_report(kv: Client, start: Start) -> None:
+def test_a_first_process_that_ends_gives_its_status_and_leaves_a_report(kv: Client, start: Start) -> None:
     kv.put("shop/exit", "yes")
     service = start("one", *ROLLING)
     assert service.process.wait(START_LIMIT_S) == STATUS_OF_FAILED_START
@@ -129,12 +133,13 @@ def test_an_instance_that_is_down_halts_the_other_even_without_its_lock(kv: Clie
     broken = passed(start("broken", *WATCHED, *ROLLING))
     (broken.folder / "broken").touch()
     revision = kv.put("shop/host", "db2").revision
-    wait_for_reports(kv, f"down: revision {revision}: the program ended with status 9")
+    down = f"down: revision {revision}: the program ended with status 9 (runs revision ".encode()
+    wait_for(lambda: any(item.value.startswith(down) for item in kv.list(REPORTS)), "the report", START_LIMIT_S)
     name = kv[LOCK].decode()
     other = passed(start("other", *HARDLY_WATCHED, *ROLLING))
     kv.delete(LOCK)
     kv.put("shop/host", "db3")
-    other.wait_for_message(f"because an instance is down: {name}. Mend that instance, or stop it.")
+    other.wait_for_message(f"because an instance is down: {name}. Fix that instance, or stop it.")
     assert other.events() == ["started"]
     (broken.folder / "broken").unlink()
     for service in (other, broken):
@@ -175,7 +180,7 @@ def test_after_a_start_from_the_cache_that_is_a_warning(node: Node, kv: Client, 
     assert late.events() == ["started"]
 
 
-def test_the_health_is_asked_directly_and_only_until_a_copy_has_passed(kv: Client, start: Start) -> None:
+def test_the_health_is_asked_directly_and_only_until_a_process_has_passed(kv: Client, start: Start) -> None:
     statuses = [500, 204, 302, 404, 503, 200]
     requests = []
 
@@ -252,7 +257,7 @@ def test_the_child_has_its_own_grace_after_that_of_the_server(kv: Client, start:
 
 
 @posix
-def test_a_failed_copy_leaves_no_process_behind(kv: Client, start: Start) -> None:
+def test_a_failed_process_leaves_no_process_behind(kv: Client, start: Start) -> None:
     script = 'test "$APP_HOST" = db1 && exec "$@"; sleep 600 & echo $! > left'
     service = passed(start("one", *WATCHED, parent=("sh", "-c", script, "sh")))
     kv.put("shop/host", "typo")

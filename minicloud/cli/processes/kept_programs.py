@@ -52,6 +52,16 @@ class KeptProgram:
         self.return_code = code
         return code
 
+    def is_first_running(self) -> bool:
+        """Ask the system whether the first process lives. After a stall, ``wait`` may not know yet."""
+        try:
+            os.kill(self.pid, 0)
+        except ProcessLookupError:
+            return False
+        except PermissionError:  # It has become another user.
+            pass
+        return self.return_code is None
+
     def has_processes(self) -> bool:
         """Return whether a descendant still runs. Call this only after ``wait`` has returned."""
         os.set_blocking(self._reports.fileno(), False)

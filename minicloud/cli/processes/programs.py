@@ -185,6 +185,10 @@ if sys.platform == "win32":
             """Wait for the first process, and return its return code."""
             return self.process.wait()
 
+        def is_first_running(self) -> bool:
+            """Ask the system whether the first process lives."""
+            return self.process.poll() is None
+
         def has_processes(self) -> bool:
             """Return whether one of its processes still runs."""
             counts = _Accounting()

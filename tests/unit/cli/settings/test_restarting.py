@@ -111,7 +111,7 @@ def test_no_copy_starts_beside_one_that_cannot_be_ended(scene: Scene) -> None:
     scene.at(0.5, scene.kv.put, "shop/host", "db1")
     done = scene.run(3)
     assert (done.status, scene.hosts) == (1, ["db0"])
-    assert "no second copy is started" in done.err
+    assert "it is not started a second time" in done.err
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,112 @@
+"""Shows services and their instances, for ``rollout`` and ``status``.
+
+Applications write the records, so all their text is escaped.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+from minicloud.cli.display import output
+from minicloud.cli.rollout.overview import InstanceOverview, RolloutResult, ServiceOverview, result_of_all
+from minicloud.cli.rollout.records import InstanceState
+from minicloud.cli.settings.versions import listed
+from minicloud.common.text import printable
+
+MAX_SHOWN_NAMES = 5
+"""How many variables a row names. ``-o json`` has more."""
+
+_COLUMNS = ("service", "instance", "state", "revision", "lacks", "reason")
+
+_STYLES = {RolloutResult.DONE: output.GOOD, RolloutResult.FAILED: output.BAD}
+
+
+def write(chosen: str | None, services: Sequence[ServiceOverview]) -> None:
+    """Write one row for each instance, or one JSON document."""
+    if chosen == "json":
+        output.write_json({"result": result_of_all(services), "services": [_document(each) for each in services]})
+        return
+    instances = [(service.name, instance) for service in services for instance in service.instances]
+    if instances:
+        rows = [_row(service, instance) for service, instance in instances]
+        output.write_rows(chosen, _COLUMNS, rows, [_style(instance) for _service, instance in instances])
+
+
+def progress(service: ServiceOverview) -> str:
+    """Return a line such as "shop: 1 current, 1 on trial, 1 waiting"."""
+    counts = Counter(_label(instance) for instance in service.instances)
+    states = ", ".join(f"{count} {label}" for label, count in sorted(counts.items()))
+    return printable(f"{service.name}: {states or 'no instance'}")
+
+
+def verdict(service: ServiceOverview) -> str:
+    """Return the result of a service in words, with the next step."""
+    name = printable(service.name)
+    done = service.count(RolloutResult.DONE)
+    if service.result is RolloutResult.DONE:
+        return f"{name}: the newest settings have passed on {output.count_text(done, 'instance')}."
+    if service.result is RolloutResult.EMPTY:
+        return f"{name} has no running instance. An instance is listed if it runs with --service {shlex.quote(name)}."
+    if service.result is RolloutResult.FAILED:
+        failed = output.count_text(service.count(RolloutResult.FAILED), "instance")
+        return f"{name}: the newest settings have failed on {failed}. {_advice(service)}"
+    total = done + service.count(RolloutResult.PENDING)
+    if service.expected > total:
+        return f"{name}: the newest settings have passed on {done} of the {service.expected} expected instances."
+    return f"{name}: the newest settings have passed on {done} of {output.count_text(total, 'instance')} so far."
+
+
+def write_remark(services: Sequence[ServiceOverview]) -> None:
+    """Write one message if a service has failed or is down."""
+    names = [service.name for service in services if service.needs_attention]
+    if len(names) == 1:
+        subject = f"the service {names[0]} has"
+        command = f"cloudctl rollout {shlex.quote(names[0])}"
+    elif names:
+        subject = f"the services {listed(names)} have"
+        command = "cloudctl rollout"
+    else:
+        return
+    output.write_message(printable(f"Note: {subject} an instance that has failed or is down. See: {command}"))
+
+
+def _advice(service: ServiceOverview) -> str:
+    """Return the next step for a service that has failed."""
+    records = [each.record for each in service.instances if each.record and each.result is RolloutResult.FAILED]
+    if any(record.state is InstanceState.DOWN for record in records):
+        return "An instance is down, so the settings may not be to blame. Look at its log."
+    if all(record.revision == record.newest_revision for record in records):
+        return "Look at the log of that instance."
+    return "Correct or undo the change. Until then, no later change reaches the service."
+
+
+def _row(service: str, instance: InstanceOverview) -> tuple[object, ...]:
+    record = instance.record
+    if record is None:
+        return (service, instance.name, _label(instance), None, None, "the record is malformed")
+    shown = record.lacks[:MAX_SHOWN_NAMES]
+    more = f" and {record.lacks_count - len(shown)} more" if record.lacks_count > len(shown) else ""
+    return (service, instance.name, _label(instance), record.revision, ", ".join(shown) + more, record.reason)
+
+
+def _label(instance: InstanceOverview) -> str:
+    return instance.state.label if isinstance(instance.state, InstanceState) else instance.state
+
+
+def _style(instance: InstanceOverview) -> str:
+    return output.BAD if instance.state == InstanceState.DOWN else _STYLES.get(instance.result, output.NORMAL)
+
+
+def _document(service: ServiceOverview) -> dict[str, Any]:
+    instances = [_instance_document(instance) for instance in service.instances]
+    return {"name": service.name, "result": service.result, "instances": instances}
+
+
+def _instance_document(instance: InstanceOverview) -> dict[str, Any]:
+    """The fields from the record are null if it is malformed."""
+    fields = ("prefixes", "revision", "newest_revision", "lacks", "lacks_count", "has_failed", "reason")
+    from_record = {name: getattr(instance.record, name, None) for name in fields}
+    return {"name": instance.name, "state": instance.state, **from_record}

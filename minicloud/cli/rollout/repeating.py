@@ -1,0 +1,90 @@
+"""Repeats the requests of an instance in the background. A failure is only ever a warning."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from math import inf
+from typing import Generic, TypeVar
+
+from minicloud.cli.display import output
+from minicloud.cli.reactor_thread import Task, now
+from minicloud.client import ClientError
+from minicloud.common.text import printable
+
+RETRY_S = 2.0
+"""The pause after a request has failed."""
+
+_Content = TypeVar("_Content")
+
+
+class Trouble:
+    """A warning that is written once, and again only after the trouble has ended in between."""
+
+    def __init__(self, description: str) -> None:
+        self._description = description
+        self._is_known = False
+
+    def warn(self, error: ClientError) -> None:
+        """Write the warning, unless the trouble is known."""
+        if not self._is_known:
+            self._is_known = True
+            output.write_message(f"cloudctl: Warning: {self._description}: {printable(str(error))}")
+
+    def end(self) -> None:
+        """Take note that the request has succeeded."""
+        self._is_known = False
+
+
+class RepeatedWrite(Generic[_Content]):
+    """Calls ``write`` whenever the content changes, and also every ``every_s`` seconds.
+
+    Only one call runs at a time, so an older content cannot overtake a newer one.
+    """
+
+    def __init__(self, write: Callable[[_Content], Awaitable[None]], *, every_s: float, trouble: str) -> None:
+        self._write = write
+        self._every_s = every_s
+        self._trouble = Trouble(trouble)
+        self._writing: Task[None] | None = None
+        self._content: _Content | None = None
+        """The content of the last call."""
+        self._has_ended = False
+        """Whether a call with that content has ended."""
+        self._has_succeeded = False
+        self._due_at = -inf
+
+    def poll(self, content: _Content) -> None:
+        """Begin a call if one is due. Call this several times a second."""
+        if self._writing is not None:
+            if not self._writing.is_done():
+                return
+            self._take_result(self._writing)
+            self._writing = None
+        if content != self._content:
+            self._content = content
+            self._has_ended = False
+            self._has_succeeded = False
+        elif now() < self._due_at:
+            return
+        self._due_at = now() + self._every_s
+        self._writing = Task(self._write(content))
+
+    def has_tried(self, content: _Content) -> bool:
+        """Return whether a call with this content has ended, even if it has failed."""
+        return self._has_ended and content == self._content
+
+    def has_written(self, content: _Content) -> bool:
+        """Return whether the last call has written this content."""
+        return self._has_succeeded and content == self._content
+
+    def _take_result(self, writing: Task[None]) -> None:
+        self._has_ended = True
+        try:
+            writing.result()
+        except ClientError as error:
+            self._has_succeeded = False
+            self._due_at = now() + RETRY_S
+            self._trouble.warn(error)
+        else:
+            self._has_succeeded = True
+            self._trouble.end()

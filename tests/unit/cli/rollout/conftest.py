@@ -1,0 +1,19 @@
+from collections.abc import Iterator
+
+import pytest
+
+from tests.unit.cli.rollout.simulated_service import Machine, World, simulated_world
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    with simulated_world() as world:
+        yield world
+
+
+@pytest.fixture
+def one(world: World) -> Machine:
+    """An instance whose first process has passed."""
+    machine = world.add()
+    world.run(5)
+    return machine
