@@ -25,6 +25,7 @@ from tests.bench import (
     rates,
     retries,
     routes,
+    services,
     settings,
     streams,
 )
@@ -44,6 +45,7 @@ PARTS = {
     "clients": clients.measure_clients,
     "locks": locks.measure_locks,
     "run": settings.measure_run,
+    "services": services.measure_services,
     "distance": distance.measure_distance,
     "watches": streams.measure_watches,
     "transfers": streams.measure_transfers,

@@ -1,8 +1,10 @@
 """``run --rollback``, ``--health`` and ``--rolling`` with real programs. Tests without a mark also run on Windows."""
 
+import json
 import os
 import signal
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -15,7 +17,7 @@ from minicloud import Client
 from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.person import CTRL_C, HANDLES_CTRL_C, Person
 from tests.support.ports import free_ports
-from tests.support.processes import START_LIMIT_S
+from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.recording_program import STATUS_OF_FAILED_START
 from tests.support.services import Service, service_in
 
@@ -105,6 +107,63 @@ def test_a_typo_is_survived_and_so_is_a_reboot_while_it_is_stored(kv: Client, st
     wait_for_reports(kv)
     assert rebooted.quit(7) == 7
     assert rebooted.starts() == [bad, good]
+
+
+def test_a_pipeline_sees_a_typo_and_a_new_machine_starts_with_what_has_worked(
+    node: Node, kv: Client, start: Start, tmp_path: Path
+) -> None:
+    pipeline = kv.create_token("pipeline", read_prefixes="rollout/shop/").secret
+
+    def rollout(expected: int) -> tuple[int, list[dict]]:
+        options = ("--wait", "3m", "--expect", str(expected), "-o", "json", "-s", f"{node.host}:{node.http_port}")
+        done = run(tmp_path, CLOUDCTL, "rollout", "shop", *options, AUTH_TOKEN=pipeline)
+        return done.returncode, json.loads(done.stdout)["services"][0]["instances"]
+
+    first = passed(start("first", *WATCHED, "--service", "shop"))
+    kv.put("shop/exit", "secret")
+    status, (instance,) = rollout(1)
+    assert (status, instance["reason"]) == (4, "the program ended with status 9")
+    first.wait_for_message("has passed")
+    new = passed(start("new", *WATCHED, "--service", "shop"))
+    assert new.starts()[0] == {"HOST": "db1"}
+    assert not any(b"secret" in item.value or b"db1" in item.value for item in kv.list("rollout/"))
+    kv.apply("shop/", {"host": "db2"})
+    assert rollout(2)[0] == 0
+    assert first.starts()[-1] == new.starts()[-1] == {"HOST": "db2"}
+
+
+def test_a_process_that_ends_after_it_has_passed_leaves_a_report_and_a_stopped_record(kv: Client, start: Start) -> None:
+    assert passed(start("one", *HARDLY_WATCHED, *ROLLING)).quit(7) == 7
+    report, record = kv.list(f"{LOCK}/")
+    assert report.value.startswith(b"failed: ")
+    assert report.expires_in_s > 10
+    assert json.loads(record.value)["state"] == "stopped"
+
+
+@posix
+@pytest.mark.parametrize(("stop", "counts"), [(signal.SIGTERM, 1), (signal.SIGINT, 0)], ids=["SIGTERM", "Ctrl+C"])
+def test_only_ctrl_c_takes_a_trial_back(kv: Client, start: Start, stop: int, counts: int) -> None:
+    service = start("one", "--rollback", "1h", "--grace", "0s", *ROLLING)
+    service.wait_for_event("started")
+    wait_for(lambda: kv.count(f"{LOCK}/trials/"), "the trial is counted")
+    service.process.send_signal(stop)
+    service.process.wait(START_LIMIT_S)
+    assert kv.count(f"{LOCK}/trials/") == counts
+
+
+@posix
+def test_a_process_that_has_died_while_cloudctl_stalled_does_not_pass(kv: Client, start: Start) -> None:
+    service = passed(start("one", *WATCHED))
+    cache = (service.folder / "cache").read_bytes()
+    kv.put("shop/host", "typo")
+    service.wait_for_start(HOST="typo")
+    service.process.send_signal(signal.SIGSTOP)
+    os.kill(service.last_pid(), signal.SIGKILL)
+    time.sleep(3.5)  # The watched time is over.
+    service.process.send_signal(signal.SIGCONT)
+    service.wait_for_message("has failed")
+    assert b'"ZGIx"' in cache, "db1 in base64"
+    assert b'"ZGIx"' in (service.folder / "cache").read_bytes()
 
 
 def test_invalid_settings_are_reported_and_do_not_prevent_a_start(kv: Client, start: Start) -> None:
@@ -254,6 +313,20 @@ def test_the_child_has_its_own_grace_after_that_of_the_server(kv: Client, start:
     kv.put("shop/host", "db2")
     service.wait_for_start(HOST="db2")
     assert service.events() == ["started", "stopping", "stopped", "started"]
+
+
+@posix
+@pytest.mark.parametrize("options", [(), HARDLY_WATCHED], ids=["--restart", "--rollback"])
+def test_the_stop_signal_goes_to_the_server_alone_in_a_restart_and_in_a_stop(kv: Client, start: Start, options) -> None:
+    server = python(SERVER_WITH_CHILD.replace("SIGTERM", "SIGQUIT"))
+    service = start("one", *options, "--stop-signal", "sigquit", "--grace", "1m", parent=server, WORK_S="0.5")
+    service.wait_for_event("started")
+    kv.put("shop/host", "db2")
+    service.wait_for_start(HOST="db2")
+    service.process.send_signal(signal.SIGTERM)
+    assert service.process.wait(START_LIMIT_S) == 0
+    assert service.messages().count("The child is there.") == 2
+    assert service.events() == ["started", "stopping", "stopped"] * 2
 
 
 @posix

@@ -1,4 +1,4 @@
-"""Records a release: ``python -m tests.releases 0.6``. Add its commit to ``RELEASES`` first.
+"""Records a release: ``python -m tests.releases 0.7``. Add its commit to ``RELEASES`` first.
 
 It runs the release from git's history, and writes these files to ``kept/<release>/``. Never change them afterwards.
 
@@ -8,6 +8,8 @@ It runs the release from git's history, and writes these files to ``kept/<releas
     backup.ndjson              a backup of them, with the tokens and the rules
     tokens.json                the secrets of the tokens that have read prefixes, or make backups
     history.json               the history that the release showed after it had opened that folder
+    run.cache                  a cache of ``cloudctl run``
+    rollout_keys.json          the keys of ``run --rolling``, with one instance that has failed and one that is down
 
 The snapshot and the log each end with an unfinished ``forget``. This program fits the newest release. An earlier one was recorded
 by the program of its time, and has fewer files.
@@ -23,6 +25,7 @@ import zipfile
 from pathlib import Path
 
 from tests.releases import declared, interrupted_node, writing
+from tests.releases.rolling import record_rollout
 from tests.releases.served import NO_ELECTIONS, cluster_of, served
 from tests.releases.sources import KEPT, unpack
 from tests.support.cluster import Node, nodes_in, wait_for
@@ -93,6 +96,8 @@ def record(release: str, folder: Path) -> None:
     for name, lines in promises.items():
         (kept / name).write_text("".join(f"{line}\n" for line in sorted(lines)), encoding="ascii")
     record_data(release, source, folder, kept)
+    (folder / "rollout").mkdir()
+    record_rollout(source, folder / "rollout", kept)
 
 
 if __name__ == "__main__":

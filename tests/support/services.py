@@ -32,17 +32,20 @@ class Service:
         return [record["event"] for record in self._records()]
 
     def starts(self) -> list[dict[str, str]]:
-        """Return the settings of each copy of the program so far."""
+        """Return the settings of each process of the program so far."""
         return [record["settings"] for record in self._records() if record["event"] == "started"]
 
     def first_pid(self) -> int:
         return self._records()[0]["pid"]
 
+    def last_pid(self) -> int:
+        return self._records()[-1]["pid"]
+
     def messages(self) -> str:
         return (self.folder / "messages").read_text(encoding="utf-8")
 
     def wait_for_start(self, **settings: str) -> None:
-        """Wait until the newest copy has just these settings."""
+        """Wait until the newest process has just these settings."""
         wait_for(lambda: self.starts()[-1:] == [settings], f"a start with {settings}", START_LIMIT_S)
 
     def wait_for_event(self, event: str) -> None:

@@ -20,9 +20,6 @@ import msgspec
 if TYPE_CHECKING:
     from minicloud.client import Item
 
-SERVICES_PREFIX = "rollout/"
-"""The keys of every service that runs with ``--service`` begin with this prefix."""
-
 RECORD_TTL_S = 60.0
 """A record outlasts its process by this time. That is longer than a service manager needs for a
 restart, so the other instances see no gap between the old process and the new one."""
@@ -99,11 +96,6 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _decode_record = msgspec.json.Decoder(InstanceRecord).decode
-
-
-def lock_of(service: str) -> str:
-    """Return the name of the lock that ``--service`` stands for."""
-    return f"{SERVICES_PREFIX}{service}/lock"
 
 
 def records_prefix(lock_name: str) -> str:

@@ -11,6 +11,10 @@ from minicloud.verdict import GUIDES
 from tests.support.processes import TOP
 from tests.support.scripted_servers import Network, document, member, members, problem, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.pages import page
+
+NO_SERVICES = page()
+"""``status`` ends by listing the records of the services."""
 
 LISTED = members(
     member("node1", SERVER, is_leader=True, lag_entries=0, last_contact_ms=0),
@@ -77,7 +81,7 @@ def test_status_says_how_full_the_store_is(
     network: Network, cloudctl: Cloudctl, used: int, limit: int | None, line: str
 ) -> None:
     status = STATUS | {"store_bytes": used, "max_store_bytes": limit}
-    network.serve(SERVER, members(member("node1", SERVER)), document(status))
+    network.serve(SERVER, members(member("node1", SERVER)), document(status), NO_SERVICES)
     done = cloudctl("status", "--check")
     assert (done.status, done.err.splitlines()[0]) == (0, line)
 
@@ -100,13 +104,13 @@ def test_status_links_to_the_docs_of_a_node_only_if_it_has_our_version(
     network: Network, cloudctl: Cloudctl, version: str, place: str
 ) -> None:
     status = STATUS | {"failed_links": {}, "problem": "Wait.", "version": version}
-    network.serve(SERVER, members(member("node1", SERVER)), document(status))
+    network.serve(SERVER, members(member("node1", SERVER)), document(status), NO_SERVICES)
     assert cloudctl("status").err.endswith(f" See {place}/{GUIDES['suspended']}\n")
 
 
 def test_status_ends_with_the_verdict_and_the_next_step(network: Network, cloudctl: Cloudctl) -> None:
     status = STATUS | {"failed_links": {}, "problem": "Wait\x1b[2J.", "certificate_expires_in_seconds": 3 * 86400}
-    network.serve(SERVER, *[members(member("node1", SERVER)), document(status)] * 2)
+    network.serve(SERVER, *[members(member("node1", SERVER)), document(status), NO_SERVICES] * 2)
     done = cloudctl("status")
     verdict, also, step = done.err.splitlines()
     assert verdict == "Verdict: Suspended. node1 says: Wait\\x1b[2J."
@@ -138,7 +142,9 @@ NO_HISTORY = "History: none is kept, so changes cannot be undone. To begin: clou
 def test_status_tells_of_a_missing_or_shortened_history_without_calling_it_a_fault(
     network: Network, cloudctl: Cloudctl, fields: dict[str, object], remarks: list[str]
 ) -> None:
-    network.serve(SERVER, members(member("node1", SERVER)), document(STATUS | {"failed_links": {}} | fields))
+    network.serve(
+        SERVER, members(member("node1", SERVER)), document(STATUS | {"failed_links": {}} | fields), NO_SERVICES
+    )
     done = cloudctl("status", "--check")
     *lines, verdict = done.err.splitlines()
     assert (done.status, lines) == (0, remarks)

@@ -1,0 +1,184 @@
+"""``rollout``, and the remark of ``status``, against the real routes. The tests write the records."""
+
+import json
+import sys
+
+import pytest
+from attrs import frozen
+from twisted.internet.defer import Deferred
+
+from minicloud.client import TwistedClient
+from tests.support.scripted_servers import Network, document, member, members
+from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
+
+TYPO = {"newest_revision": 2, "lacks": ["POOL"], "lacks_count": 1}
+FAILED = {**TYPO, "has_failed": True, "reason": "the program ended with status 1"}
+
+
+@frozen
+class Records:
+    network: Network
+    kv: TwistedClient
+
+    async def write(self, name: str, state: str, *, service: str = "shop", **fields: object) -> None:
+        checked = (await self.kv.page("shop/")).revision
+        record = {"prefixes": ["shop/"], "revision": 1, "newest_revision": 1, "checked_revision": checked}
+        key = f"rollout/{service}/lock/instances/{name}"
+        await self.kv.put(key, json.dumps({**record, "state": state, **fields}), ttl=60)
+
+    def now(self, *arguments: str, **fields: object) -> None:
+        self.network.result(self.write(*arguments, **fields))
+
+    def later(self, seconds: float, *arguments: str, **fields: object) -> None:
+        self.network.clock.callLater(seconds, lambda: Deferred.fromCoroutine(self.write(*arguments, **fields)))
+
+
+@pytest.fixture
+def records(network: Network, monkeypatch: pytest.MonkeyPatch) -> Records:
+    simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    records = Records(network, network.client(SERVER, token=ADMIN_TOKEN))
+    network.result(records.kv.put("shop/pool", "5"))
+    return records
+
+
+def test_the_table_leads_to_the_typo(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "failed", **FAILED)
+    records.now("web2", "on_trial", revision=2, newest_revision=2)
+    records.now("web3", "waiting", newest_revision=2, lacks=list("ABCDEFG"), lacks_count=70)
+    done = cloudctl("rollout", "shop", "-o", "table")
+    assert done.out.decode().splitlines() == [
+        "service  instance  state     revision  lacks                      reason",
+        "shop     web1      failed    1         POOL                       the program ended with status 1",
+        "shop     web2      on trial  2",
+        "shop     web3      waiting   1         A, B, C, D, E and 65 more",
+    ]
+    assert done.status == 4
+    assert done.err.startswith("shop: the newest settings have failed on 1 instance. Correct or undo the change.")
+
+
+def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "failed", **FAILED)
+    records.now("web2", "dancing")
+    found = json.loads(cloudctl("rollout", "shop", "-o", "json").out)
+    (service,) = found["services"]
+    assert (found["result"], service["name"], service["result"]) == ("failed", "shop", "failed")
+    assert service["instances"][0] == {
+        "name": "web1",
+        "state": "failed",
+        "prefixes": ["shop/"],
+        "revision": 1,
+        **FAILED,
+    }
+    assert (service["instances"][1]["state"], service["instances"][1]["revision"]) == ("unknown", None)
+
+
+@pytest.mark.parametrize(
+    ("state", "options", "status", "message"),
+    [
+        ("current", (), 0, "have passed on 1 instance."),
+        ("current", ("--expect", "2"), 6, "have passed on 1 of the 2 expected instances."),
+        ("starting", (), 6, "have passed on 0 of 1 instance so far."),
+        ("stopped", (), 3, "if it runs with --service shop."),
+    ],
+)
+def test_the_exit_status(records: Records, cloudctl: Cloudctl, state, options, status, message) -> None:
+    records.now("web1", state)
+    records.now("web1", "failed", service="shop/beta", **FAILED)
+    done = cloudctl("rollout", "shop", *options)
+    assert done.status == status
+    assert done.err.endswith(f"{message}\n")
+
+
+def test_text_from_a_record_cannot_control_the_terminal(records: Records, cloudctl: Cloudctl) -> None:
+    hostile = {**FAILED, "reason": "\x1b[2J\nx", "lacks": ["\x1b[2J"]}
+    records.now("a\u202e", "failed", service="b\u202e", **hostile)
+    for done in (cloudctl("rollout"), cloudctl("rollout", "--wait", "1s"), cloudctl("status")):
+        assert "\\u202e" in done.err
+        assert not {"\x1b", "\u202e"} & set(done.out.decode() + done.err)
+
+
+def test_without_a_name_it_shows_the_services_that_the_token_may_read(records, cloudctl, tmp_path) -> None:
+    assert (done := cloudctl("rollout")).status == 0
+    assert "--service NAME" in done.err
+    records.now("web1", "current")
+    records.now("web1", "failed", service="blog", **FAILED)
+    pipeline = token_file(cloudctl, tmp_path, "pipeline", "--prefix", "shop/", "--read-prefix", "rollout/shop/")
+    done = cloudctl("rollout", "--token-file", pipeline)
+    assert (done.status, done.out.decode().splitlines()[1:]) == (0, ["shop\tweb1\tcurrent\t1\t\t"])
+    assert cloudctl("rollout").status == 4
+
+
+def test_a_token_without_the_right_gets_an_error_and_no_remark(records, cloudctl, tmp_path) -> None:
+    records.now("web1", "down")
+    weak = token_file(cloudctl, tmp_path, "weak", "--prefix", "shop/")
+    for arguments in ((), ("shop",), ("shop", "--wait", "1h")):
+        assert cloudctl("rollout", *arguments, "--token-file", weak).status == 1
+    assert "service" not in cloudctl("status", "--token-file", weak).err
+
+
+def test_a_wait_ignores_what_was_checked_before_it_and_shows_the_progress(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "failed", **FAILED)
+    records.later(1, "web1", "on_trial")
+    records.later(2, "web1", "current")
+    done = cloudctl("rollout", "shop", "--wait", "1m", "--expect", "1")
+    assert done.status == 0
+    assert done.err.splitlines() == [
+        "shop: 1 unconfirmed",
+        "shop: 1 on trial",
+        "shop: 1 current",
+        "shop: the newest settings have passed on 1 instance.",
+    ]
+
+
+@pytest.mark.parametrize(("service", "status"), [("shop", 6), ("blog", 3)])
+def test_a_wait_ends_with_its_time(records: Records, cloudctl: Cloudctl, service: str, status: int) -> None:
+    records.now("web1", "current")
+    done = cloudctl("rollout", service, "--wait", "2s")
+    assert done.status == status
+    assert "The wait has ended after 2s." in done.err
+
+
+def test_a_wait_lasts_through_an_outage(records: Records, network: Network, cloudctl: Cloudctl) -> None:
+    node = network.servers.pop(SERVER)
+    network.cut(SERVER)
+    assert cloudctl("rollout", "shop", "--wait", "1s").status == 5
+    network.clock.callLater(3, network.servers.update, {SERVER: node})
+    records.later(5, "web1", "current")
+    done = cloudctl("rollout", "shop", "--wait", "1m", "--timeout", "1s")
+    assert (done.status, done.err.count("the records cannot be read")) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("rollout", "shop/"),
+        ("rollout", "--expect", "3"),
+        ("run", "shop/", "--service", "shop/", "--", "python"),
+        ("run", "shop/", "--service", "x" * 600, "--", "python"),
+        ("run", "shop/", "--service", "shop", "--rolling", "lock", "--", "python"),
+        ("run", "shop/", "--stop-signal", "QUIT", "--", "python"),
+        ("run", "shop/", "--restart", "--stop-signal", "KILL", "--", "python"),
+    ],
+)
+def test_wrong_usage_is_refused_before_any_request(network: Network, cloudctl: Cloudctl, arguments) -> None:
+    done = cloudctl(*[sys.executable if word == "python" else word for word in arguments])
+    assert done.status == 2
+    assert any(word in done.err.splitlines()[-1] for word in ("service", "--stop-signal"))
+
+
+def test_status_remarks_on_a_failed_service_and_keeps_its_verdict(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "current")
+    before = cloudctl("status")
+    records.now("web2", "failed", **FAILED)
+    after = cloudctl("status")
+    remark = "Note: the service shop has an instance that has failed or is down. See: cloudctl rollout shop\n"
+    assert after.status == before.status
+    assert after.err.partition("Verdict")[2] == before.err.partition("Verdict")[2] + remark
+
+
+def test_status_asks_for_no_services_without_a_leader(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, members(member("node1", SERVER)), document({"node_id": "node1", "state": "Candidate"}))
+    cloudctl("status")
+    assert [seen.uri for seen in network.seen if "/kv" in seen.uri] == []
+    assert network.seen
