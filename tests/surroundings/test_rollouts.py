@@ -56,7 +56,7 @@ class Shop:
 
 @contextmanager
 def shop_in(folder: Path, variables: Mapping[str, str], adapt: Callable[[str], str] = str) -> Iterator[Shop]:
-    """Run the guide's lines, with free ports, until each first copy has passed."""
+    """Run the guide's lines, with free ports, until each first process has passed."""
     (folder / "shop.py").write_text(EXAMPLES["shop.py"].block.text, encoding="utf-8")
     lines = adapt(EXAMPLES["rollout-instances"].block.text).splitlines()
     shop = Shop(folder, free_ports(3))
@@ -94,7 +94,7 @@ def undo_the_typo(admin: Client, shop: Shop) -> None:
     restarts = shop.counts("Restarting")
     admin.undo("shop/pool")
     shop.wait_until_all_log("It goes on.")
-    wait_for(lambda: admin.count("rollout/") == 0, "no lock and no report")
+    wait_for(lambda: admin.count("rollout/") == 3, "three records, and no lock and no report")
     assert shop.counts("Restarting") == restarts
 
 
@@ -130,16 +130,24 @@ def test_gunicorn_behind_nginx_fails_no_request(tmp_path: Path) -> None:
 def test_two_of_three_serve_through_a_typo(surroundings: Surroundings, tmp_path: Path) -> None:
     with surroundings(tmp_path) as place:
 
-        def follow(mark: str) -> str:
-            done = run(tmp_path, CLOUDCTL, *place.options, *arguments_of(mark), **place.variables)
-            assert done.returncode == 0, done.stderr
-            return done.stdout
+        def follow(line: str, status: int = 0) -> str:
+            done = run(tmp_path, CLOUDCTL, *place.options, *shlex.split(line)[1:], **place.variables)
+            assert done.returncode == status, done.stderr
+            return done.stdout + done.stderr
+
+        def shows_table() -> bool:
+            table = EXAMPLES["rollout-table"]
+            return matches(table.output.text, follow(f"{table.block.text} -o table", status=4))
 
         place.admin.put("shop/pool", "5")
-        follow("rollout-token")
+        follow(EXAMPLES["rollout-token"].block.text)
         with shop_in(tmp_path, place.variables) as shop, steadily(shop.pools) as samples:
             place.admin.put("shop/pool", "1O")
             shop.wait_until_all_log("has passed")
-            assert matches(EXAMPLES["rollout-reports"].output.text, follow("rollout-reports"))
+            wait_for(shows_table, "the last instance has written its record")
             undo_the_typo(place.admin, shop)
-    assert min(pools.count(5) for pools in samples) == 2
+            (tmp_path / "shop.yaml").write_text("pool: 6\n", encoding="utf-8")
+            for line in EXAMPLES["rollout-pipeline"].block.text.split("&&"):
+                follow(line)
+            assert shop.pools() == [6, 6, 6]
+    assert max(pools.count(None) for pools in samples) == 1

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -14,9 +13,6 @@ from tests.shipped.containers.walkthrough import guide_blocks, run_commands
 
 MARK = "beside-demo"
 INSTANCES = 3
-
-WATCHED_S = 10
-"""How long ``--rolling`` watches a new copy."""
 
 ROLLOUT_TIMEOUT_S = 180
 
@@ -31,17 +27,19 @@ def check_application(engine: Engine) -> None:
         run_commands(engine, start, clone)
         shops = [each for each in engine.ids() if _service_of(engine, each) == "shop"]
         check(f"there are {INSTANCES} instances", len(shops) == INSTANCES, shops)
-        wait_for("all serve on port 8000", lambda: _all_serve(engine, shops, 8000))
-        time.sleep(WATCHED_S)  # as the guide says
+        check("all serve once the wait has ended", _all_serve(engine, shops, "/"))
 
         run_commands(engine, make_typo, clone)
         wait_for("each reports the typo", lambda: _count_reports() == INSTANCES, ROLLOUT_TIMEOUT_S)
-        wait_for("all are back on port 8000", lambda: _all_serve(engine, shops, 8000))
+        wait_for("all serve again", lambda: _all_serve(engine, shops, "/"))
+        engine.run("restart", shops[0])
+        wait_for("a restarted container serves despite the typo", lambda: _all_serve(engine, shops, "/"))
+        wait_for("it has tried the typo, too", lambda: _count_reports() == INSTANCES, ROLLOUT_TIMEOUT_S)
         run_commands(engine, undo, clone)
         wait_for("the reports are gone", lambda: _count_reports() == 0)
 
-        check("a good port is stored", (response := put("node1", "shop/port", b"8001")).status == 200, response)
-        wait_for("all move to it", lambda: _all_serve(engine, shops, 8001), ROLLOUT_TIMEOUT_S)
+        check("a good folder is stored", (response := put("node1", "shop/folder", b"/usr")).status == 200, response)
+        wait_for("all move to it", lambda: _all_serve(engine, shops, "/bin/"), ROLLOUT_TIMEOUT_S)
         restarts = [engine.inspect(each)["RestartCount"] for each in shops]
         check("no container has ended on the way", not any(restarts), restarts)
         run_commands(engine, "docker compose down -v", clone)
@@ -60,8 +58,8 @@ def _service_of(engine: Engine, container: str) -> str:
     return engine.inspect(container)["Config"]["Labels"]["com.docker.compose.service"]
 
 
-def _all_serve(engine: Engine, containers: list[str], port: int) -> bool:
-    request = f"from urllib.request import urlopen; urlopen('http://127.0.0.1:{port}/', timeout=5)"
+def _all_serve(engine: Engine, containers: list[str], path: str) -> bool:
+    request = f"from urllib.request import urlopen; urlopen('http://127.0.0.1:8000{path}', timeout=5)"
     return all(engine.execute(each, "python", "-c", request).returncode == 0 for each in containers)
 
 
