@@ -126,7 +126,9 @@ function showRefusal(error) {
   show([]);
   byId("no-services").hidden = true;
   // `readFailure` opens the token box. Another view may need no token, so it must not get that box.
-  if (isShown()) showMessage("services-message", "bad", readFailure(error, "services", restart));
+  if (!isShown()) return;
+  const text = readFailure(error, "services", () => {}); // A new token restarts the reads anyway.
+  showMessage("services-message", "bad", text);
 }
 
 /** @param {Service[]} all */

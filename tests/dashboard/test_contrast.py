@@ -175,7 +175,7 @@ async def test_an_empty_tree_is_readable(browser: Browser, nodes: FakeNodes) -> 
 async def test_services_are_readable(browser: Browser, nodes: FakeNodes) -> None:
     page = (await ServicesPage.open(browser, nodes.url())).page
     await page.until_text("no-services-title", "No services yet")
-    await assert_readable(page, "No services yet", "cloudctl run shop/ --service shop -- ./server")
+    await assert_readable(page, "No services yet", "Read about rollouts")
     for service, fields in (("blog", {}), ("mail", WAITING), ("shop", FAILED)):
         publish_on_fakes(nodes, service, "web1", record(**fields))
     await page.until_text("services-count", "1 of 3")
