@@ -174,7 +174,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "busy_watchers_lose_changes": (0, "watchers see every change once and in order"),
     "dropped_changes_not_reported": (8, "watchers see every change once and in order"),
     "rest_of_a_revision_missing": (2, "watchers see every change once and in order"),
-    "heartbeats_go_back": (0, "watchers see every change once and in order"),
+    "heartbeats_go_back": (1, "watchers see every change once and in order"),
     "old_changes_again": (0, "watchers see every change once and in order"),
     "snapshot_skips_changes": (6, "watchers see every change once and in order"),
     "lost_changes_not_reported": (1, "watchers start over after a restore"),

@@ -11,7 +11,7 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change
 from minicloud.kv.watch_buffer import Position, WatchBuffer, _end_of, _position_of
 from minicloud.node import watches
-from minicloud.node.reads import Reads
+from minicloud.node.node import Node
 from minicloud.node.watches import Watch, Watches
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
@@ -69,7 +69,7 @@ def rest_of_a_revision_missing(patcher: Patcher) -> None:
 
 def _never_wait(patcher: Patcher) -> None:
     """Let watchers resume on a node that lags behind them."""
-    patcher.set(Reads, "wait_applied", lambda reads, index, applied_index, timeout_s, revision=0: succeed(None))
+    patcher.set(Node, "wait_applied", lambda node, revision, timeout_s: succeed(None))
 
 
 @bug("If a node lags behind its watcher, heartbeats have the node's revision (etcd 20221).")
