@@ -13,7 +13,7 @@ TEMPORARY_SUFFIX = ".tmp"
 
 
 @contextlib.contextmanager
-def room_for(files: Files, path: str) -> Iterator[None]:
+def detecting_full_disk(files: Files, path: str) -> Iterator[None]:
     """Raise DiskFull instead of an OSError that means "disk full" or "too many open files".
 
     Do not use this around a sync, except while the data folder is being opened. DiskFull tells the caller that nothing changed,
@@ -31,9 +31,12 @@ def room_for(files: Files, path: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def opening(files: Files, path: str) -> Iterator[None]:
-    """Like :func:`room_for`, around a call that only opens or creates a file. A missing permission raises FolderUnreachable."""
+    """Like :func:`detecting_full_disk`, around a call that only opens or creates a file.
+
+    A missing permission raises FolderUnreachable.
+    """
     try:
-        with room_for(files, path):
+        with detecting_full_disk(files, path):
             yield
     except PermissionError as error:
         raise FolderUnreachable(f"cannot open {files.describe(path)}: {error.strerror}") from error
@@ -59,7 +62,7 @@ def prepare(files: Files, path: str, data: bytes) -> None:
     with opening(files, path):
         file = files.create(temporary)
     try:
-        with room_for(files, path):
+        with detecting_full_disk(files, path):
             file.write(data)
         file.sync()
     except DiskUnavailable:

@@ -87,4 +87,4 @@ def test_a_node_that_was_moved_by_hand_says_that_its_certificate_is_wrong_until_
         assert "does not name localhost, the host of advertise_addr" in (tmp_path / "node2.log").read_text()
 
         assert run(tmp_path, CLOUDCTL, "init", ".", "--renew").returncode == 0
-        wait_for(lambda: "2 of 2 voters" in (shown := verdict(first)) and "certificate" not in shown, "it is mended")
+        wait_for(lambda: "2 of 2 voters" in (shown := verdict(first)) and "certificate" not in shown, "it is fixed")

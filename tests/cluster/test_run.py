@@ -147,7 +147,7 @@ def test_a_restart_follows_only_a_real_and_good_change(kv: Client, server: str, 
 
 
 @posix
-def test_the_old_copy_has_ended_before_the_new_one_starts(kv: Client, server: str, tmp_path: Path) -> None:
+def test_the_old_process_has_ended_before_the_new_one_starts(kv: Client, server: str, tmp_path: Path) -> None:
     with service_in(tmp_path, "shop/", "--grace", "1m", ends_after_s=0.5, MINICLOUD_SERVER=server) as service:
         service.wait_for_start(HOST="db1")
         kv.put("shop/host", "db2")
@@ -156,7 +156,7 @@ def test_the_old_copy_has_ended_before_the_new_one_starts(kv: Client, server: st
 
 
 @posix
-def test_a_copy_that_does_not_end_is_killed_after_the_grace(kv: Client, server: str, tmp_path: Path) -> None:
+def test_a_process_that_does_not_end_is_killed_after_the_grace(kv: Client, server: str, tmp_path: Path) -> None:
     with service_in(tmp_path, "shop/", "--grace", "300ms", ends_after_s=500, MINICLOUD_SERVER=server) as service:
         service.wait_for_start(HOST="db1")
         kv.put("shop/host", "db2")
@@ -182,7 +182,7 @@ def test_signals_reach_the_program_as_they_are(kv: Client, server: str, tmp_path
 
 
 @posix
-def test_a_stop_during_a_restart_starts_no_new_copy(kv: Client, server: str, tmp_path: Path) -> None:
+def test_a_stop_during_a_restart_starts_no_new_process(kv: Client, server: str, tmp_path: Path) -> None:
     with service_in(tmp_path, "shop/", "--grace", "1m", ends_after_s=500, MINICLOUD_SERVER=server) as service:
         service.wait_for_start(HOST="db1")
         kv.put("shop/host", "db2")

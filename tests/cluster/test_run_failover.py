@@ -39,7 +39,7 @@ def state(number: object) -> dict[str, str]:
 
 
 @pytest.mark.thorough
-def test_every_copy_has_one_state_and_the_last_copy_has_the_last(tmp_path: Path) -> None:
+def test_every_process_has_one_state_and_the_last_process_has_the_last(tmp_path: Path) -> None:
     admin_token = "t" * 32
     with ExitStack() as stack:
         cluster = stack.enter_context(cluster_in(tmp_path, Cluster, auth_token=admin_token, auth_reads=True))

@@ -27,7 +27,7 @@ class Duplicate(Process):
     def _after(self, what: str) -> None:
         self.world.check(self, self.world.invariants.after)
         if self.presence.is_excluded:
-            self.world.counts["copy refused"] += 1
+            self.world.counts["clone refused"] += 1
         if self.presence.is_excluded or self.failure is not None:
             self.switch_off()
 

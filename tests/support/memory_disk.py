@@ -35,7 +35,7 @@ class Write:
             content.extend(bytes(self.offset - len(content)))
         content[self.offset : self.offset + len(self.data)] = self.data
 
-    def spares(self, size: int) -> bool:
+    def leaves_intact(self, size: int) -> bool:
         """Return whether the first ``size`` bytes are the same with the write, without it, or with a part of it."""
         return self.offset >= size
 
@@ -51,7 +51,7 @@ class Truncate:
         content.extend(bytes(max(0, self.size - len(content))))
         del content[self.size :]
 
-    def spares(self, size: int) -> bool:
+    def leaves_intact(self, size: int) -> bool:
         """Return whether the first ``size`` bytes are the same with the truncation or without it."""
         return self.size >= size
 

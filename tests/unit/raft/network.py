@@ -129,7 +129,7 @@ class Network:
     """Servers, the messages between them, and the safety properties of the paper's figure 3."""
 
     def __init__(
-        self, node_ids: str = "abc", seed: int = 0, settings: RaftSettings = SETTINGS, spare: str = ""
+        self, node_ids: str = "abc", seed: int = 0, settings: RaftSettings = SETTINGS, non_members: str = ""
     ) -> None:
         self.random = random.Random(seed)
         self.settings = settings
@@ -156,7 +156,7 @@ class Network:
         first = Entry(1, 1, kind=EntryKind.CONFIGURATION, configuration=voters(node_ids))
         for node_id in node_ids:
             self.add(node_id, Disk(HardState(1), entries=[first]))
-        for node_id in spare:
+        for node_id in non_members:
             self.add(node_id, Disk())
 
     # Processes

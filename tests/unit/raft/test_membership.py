@@ -11,8 +11,8 @@ from minicloud.raft.role import Role
 from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, learner, member, voters
 
 
-def led(node_ids: str = "abc", spare: str = "") -> Network:
-    network = Network(node_ids, spare=spare)
+def led(node_ids: str = "abc", non_members: str = "") -> Network:
+    network = Network(node_ids, non_members=non_members)
     network.elect("a")
     network.heartbeat()
     return network
@@ -24,7 +24,7 @@ def is_ack(packet: Packet) -> bool:
 
 def test_a_new_server_is_added_as_a_learner_catches_up_and_becomes_a_voter() -> None:
     """Section 4.2.1."""
-    network = led(spare="d")
+    network = led(non_members="d")
     for number in range(5):
         network.write(b"%d" % number)
     leader = network.elected()
@@ -55,7 +55,7 @@ def test_a_change_of_more_than_one_voter_is_rejected(node_ids: str) -> None:
 
 def test_a_new_leader_rejects_changes_until_it_has_committed_an_entry_of_its_term() -> None:
     """Ongaro's correction of July 2015 to section 4.1."""
-    network = led(spare="d")
+    network = led(non_members="d")
     network.change(network["a"].configuration.with_member(learner("d")))
     network.heartbeat()
     network.holding = lambda packet: is_ack(packet) and packet.sender != "d"
@@ -105,7 +105,7 @@ def test_an_uncommitted_configuration_counts_at_once_and_is_undone_with_its_entr
 
 def test_the_new_quorum_counts_from_the_entry_on() -> None:
     """Section 4.1: with two voters, both are needed."""
-    network = Network("a", spare="b")
+    network = Network("a", non_members="b")
     network.tick()
     network.isolate("b")
     index = network.change(voters("ab"))
@@ -177,7 +177,7 @@ def test_a_leader_that_removed_itself_transfers_leadership_to_no_lagging_server(
 
 def test_an_unreachable_new_server_does_not_change_the_quorum() -> None:
     """Section 4.2.1: a learner does not count, and becomes a voter only once it has caught up."""
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     network.isolate("c")
     network.change(network["a"].configuration.with_member(learner("c")))
     network.write(b"x")
@@ -191,7 +191,7 @@ def test_an_unreachable_new_server_does_not_change_the_quorum() -> None:
 
 def test_a_learner_that_lags_is_not_promoted() -> None:
     """Section 4.2.1: a round that takes longer than an election timeout is too slow."""
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     leader = network.elected()
     network.change(leader.configuration.with_member(learner("c")))
     network.holding = lambda packet: packet.sender == "c" and is_ack(packet)
@@ -208,7 +208,7 @@ def test_a_learner_that_lags_is_not_promoted() -> None:
 
 def test_a_learner_of_an_idle_cluster_is_promoted_however_long_it_took_to_connect() -> None:
     """Section 4.2.1: a learner that has the whole log is caught up, even if there are writes now and then."""
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     network.isolate("c")
     leader = network.elected()
     network.change(leader.configuration.with_member(learner("c")))
@@ -224,7 +224,7 @@ def test_a_learner_of_an_idle_cluster_is_promoted_however_long_it_took_to_connec
 
 def test_a_silent_learner_is_not_promoted() -> None:
     """Section 4.2.1."""
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     leader = network.elected()
     network.change(leader.configuration.with_member(learner("c")))
     assert leader.caught_up_learner() is not None
@@ -234,7 +234,7 @@ def test_a_silent_learner_is_not_promoted() -> None:
 
 
 def test_a_learner_without_auto_promote_is_not_promoted() -> None:
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     leader = network.elected()
     network.change(leader.configuration.with_member(member("c", learner("c").suffrage, auto_promote=False)))
     network.heartbeat()
@@ -244,7 +244,7 @@ def test_a_learner_without_auto_promote_is_not_promoted() -> None:
 
 def test_a_learner_neither_votes_nor_starts_elections() -> None:
     """Section 4.2.1."""
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     network.change(network["a"].configuration.with_member(learner("c")))
     network.heartbeat()
     network.crash("a")
@@ -258,7 +258,7 @@ def test_a_learner_neither_votes_nor_starts_elections() -> None:
 @pytest.mark.parametrize("sees_links_close", [False, True])
 def test_a_learner_forgets_a_dead_leader(sees_links_close: bool) -> None:
     """Otherwise it would keep redirecting clients there."""
-    network = Network("ab", spare="c")
+    network = Network("ab", non_members="c")
     network.elect("a")
     network.change(network["a"].configuration.with_member(learner("c")))
     network.heartbeat()
@@ -276,7 +276,7 @@ def test_a_learner_forgets_a_dead_leader(sees_links_close: bool) -> None:
 
 def test_a_promoted_learner_votes_before_it_knows_of_its_promotion() -> None:
     """Section 4.2.1 (and 4.1): a server votes for any candidate, whatever its own configuration says."""
-    network = led("ab", spare="c")
+    network = led("ab", non_members="c")
     network.change(network["a"].configuration.with_member(learner("c")))
     network.heartbeat()
     network.isolate("c")
@@ -347,7 +347,7 @@ def test_a_configuration_survives_compaction_and_restart() -> None:
 
 def test_a_server_without_a_configuration_follows_any_leader() -> None:
     """Section 4.1: a new server needs no configuration to reply."""
-    network = Network("a", spare="b")
+    network = Network("a", non_members="b")
     (reply,) = network.step("b", "a", Heartbeat(3, 0, 7))
     assert (reply.term, reply.round) == (3, 7)
     assert network["b"].leader_id == "a" and network["b"].commit_index == 0

@@ -23,7 +23,7 @@ class Chaos:
     """One random run."""
 
     def __init__(self, seed: int) -> None:
-        self.network = Network("abc", seed, spare="de")
+        self.network = Network("abc", seed, non_members="de")
         self.random = self.network.random
         self.writes = 0
         self.healed_term = self.healed_index = 0

@@ -16,8 +16,8 @@ from minicloud.raft.role import Role
 from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, learner, voters
 
 
-def led(node_ids: str = "abc", spare: str = "") -> Network:
-    network = Network(node_ids, spare=spare)
+def led(node_ids: str = "abc", non_members: str = "") -> Network:
+    network = Network(node_ids, non_members=non_members)
     network.elect("a")
     network.heartbeat()
     return network
@@ -41,7 +41,7 @@ def test_a_read_returns_everything_committed_before_it(node_id: str) -> None:
 
 def test_a_learner_serves_reads() -> None:
     """Thesis, section 6.4: any server that applies the log can serve reads."""
-    network = led(spare="d")
+    network = led(non_members="d")
     network.change(network["a"].configuration.with_member(learner("d")))
     network.heartbeat()
     read = network.read("d")
@@ -291,7 +291,7 @@ def test_a_followers_read_needs_no_round_if_it_is_a_majority_with_the_leader(nod
 
 @pytest.mark.parametrize(("node_ids", "expected"), [("a", False), ("ab", True), ("abc", True)])
 def test_a_learners_read_needs_a_round_unless_the_leader_is_the_only_voter(node_ids: str, expected: bool) -> None:
-    network = led(node_ids, spare="x")
+    network = led(node_ids, non_members="x")
     network.change(network["a"].configuration.with_member(learner("x")))
     network.heartbeat()
     assert needs_a_round(network, "x") == expected

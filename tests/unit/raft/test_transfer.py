@@ -12,8 +12,8 @@ from minicloud.raft.role import Role
 from tests.unit.raft.network import ELECTION_TICKS, Network, learner, voters
 
 
-def led(node_ids: str = "abc", spare: str = "") -> Network:
-    network = Network(node_ids, spare=spare)
+def led(node_ids: str = "abc", non_members: str = "") -> Network:
+    network = Network(node_ids, non_members=non_members)
     network.elect("a")
     network.heartbeat()
     return network
@@ -94,7 +94,7 @@ def test_after_a_transfer_whose_votes_are_lost_a_leader_is_soon_elected() -> Non
 
 def test_a_transfer_to_a_server_that_cannot_lead_is_rejected() -> None:
     """Section 3.10: to itself, a learner, a stranger, without another voter, or from a follower."""
-    network = led("abc", spare="d")
+    network = led("abc", non_members="d")
     network.change(network["a"].configuration.with_member(learner("d")))
     for target in ("a", "d", "z"):
         with pytest.raises(Rejected):
@@ -109,7 +109,7 @@ def test_a_transfer_to_a_server_that_cannot_lead_is_rejected() -> None:
 
 def test_a_transfer_rejects_other_transfers_and_membership_changes() -> None:
     """Section 3.10: new entries might not reach the next leader."""
-    network = led(spare="d")
+    network = led(non_members="d")
     network.change(network["a"].configuration.with_member(learner("d")))
     assert network["a"].caught_up_learner() == learner("d")
     network.isolate("b")

@@ -147,11 +147,11 @@ def test_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(tho
     start = files.clone()
     allowed = pair.allowed
     roomy = 0
-    for spare in range(0, 3000, 3 if thorough else 25):
+    for free_bytes in range(0, 3000, 3 if thorough else 25):
         pair = Pair(start.clone())
         pair.allowed = allowed
         pair.open()
-        pair.files.capacity = _used(pair.files) + spare
+        pair.files.capacity = _used(pair.files) + free_bytes
         full = _use_up(pair)
         for survivor in every_outcome(pair.files, ()):
             _assert_has_room_again(pair, survivor)

@@ -155,7 +155,7 @@ def test_the_leader_applies_its_own_limit_to_each_value(forwarding):
     assert (large.problem, small.code, batch_statuses(forwarding)) == ("value_too_large", 200, [200])
 
 
-def test_a_bug_in_one_write_is_logged_with_its_id_and_spares_the_others(scripted, logged):
+def test_a_bug_in_one_write_is_logged_with_its_id_and_does_not_fail_the_others(scripted, logged):
     scripted.leader.script += [Deferred(), "not a step"]
     broken, other = together(scripted, [Write("PUT", "/kv/a", {"X-Request-ID": "mine"}), Write("PUT", "/kv/b")])
     assert (broken.problem, other.code) == ("internal_error", 200)

@@ -121,7 +121,7 @@ def test_a_partial_undo_names_the_keys_that_change_during_the_question(cloudctl,
 
 
 @pytest.mark.thorough
-def test_an_undo_by_author_spares_the_colleagues(cloudctl, network, monkeypatch, tmp_path):
+def test_an_undo_by_author_skips_the_changes_of_colleagues(cloudctl, network, monkeypatch, tmp_path):
     simulated_cluster(network, monkeypatch, with_tokens=True)
     script = ("--token-file", token_file(cloudctl, tmp_path, "script"))
     for key in ("app/a", "app/repaired", "other/c"):

@@ -144,7 +144,7 @@ def test_an_alias_comes_later_and_stays(init: Init) -> None:
         assert certified(node)[1:] == ["kv.example.com", "10.0.0.100", "new.example.com", "10.0.0.200"]
 
 
-def test_renewing_mends_what_was_changed_by_hand(init: Init) -> None:
+def test_renewing_fixes_what_was_changed_by_hand(init: Init) -> None:
     """An added node was once left out of the others' configs and only ever joined, and a removed one was just deleted."""
     before = {node: (PROD / node / "node.yaml").read_bytes() for node in ("node1", "node2", "node3")}
     init("--add", "node4=10.0.0.4")

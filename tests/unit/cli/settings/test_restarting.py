@@ -34,7 +34,7 @@ class Scene:
     cloudctl: Cloudctl
     kv: TwistedClient
     hosts: list[str | None] = field(factory=list)
-    """The setting that each copy has got."""
+    """The setting that each process has got."""
     stop_takes_s: float = 0.0
     has_survivors: bool = False
     _ends_at: float = 0.0
@@ -98,7 +98,7 @@ def test_a_change_that_leaves_the_variables_as_they_are_is_no_restart(scene: Sce
     assert (scene.run(3).err, scene.hosts) == ("", ["db0"])
 
 
-def test_the_new_copy_gets_what_has_changed_while_the_old_one_ended(scene: Scene) -> None:
+def test_the_new_process_gets_what_has_changed_while_the_old_one_ended(scene: Scene) -> None:
     scene.stop_takes_s = 2
     scene.at(0.5, scene.kv.put, "shop/host", "db1")
     scene.at(2.0, scene.kv.put, "shop/host", "db2")
@@ -106,7 +106,7 @@ def test_the_new_copy_gets_what_has_changed_while_the_old_one_ended(scene: Scene
     assert scene.hosts == ["db0", "db2"]
 
 
-def test_no_copy_starts_beside_one_that_cannot_be_ended(scene: Scene) -> None:
+def test_no_process_starts_beside_one_that_cannot_be_ended(scene: Scene) -> None:
     scene.has_survivors = True
     scene.at(0.5, scene.kv.put, "shop/host", "db1")
     done = scene.run(3)

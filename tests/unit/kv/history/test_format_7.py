@@ -1,4 +1,4 @@
-"""What format 7 does differently: repeats go first, a rule spares its neighbours, and a released key keeps its author."""
+"""What format 7 does differently: repeats go first, a rule does not affect its neighbours, and a released key keeps its author."""
 
 import pytest
 from msgspec.structs import replace

@@ -140,7 +140,7 @@ def test_only_a_leader_that_understands_it_is_told_of_a_disk(link_format):
     world.process("n2").disk.files.capacity = DISK
     leader = elect(world, "n1")
     world.run(1.1)
-    assert (leader.room_of("n2") is not None) == (link_format == HISTORY_FORMAT)
+    assert (leader.disk_report_of("n2") is not None) == (link_format == HISTORY_FORMAT)
 
 
 @pytest.mark.thorough

@@ -110,12 +110,12 @@ def test_an_author_s_changes_are_taken_back_and_the_colleagues_stay(guarded, nod
     since = world.put("app/shared", b"good", headers=BEARER)
     for key in ("app/a", "app/a", "app/new", "app/shared", "other"):
         world.put(key, b"bad", headers=script)
-    world.put("app/shared", b"mended", headers=BEARER)
+    world.put("app/shared", b"fixed", headers=BEARER)
     world.put("app/colleague", b"mine", headers=BEARER)
     query = f"by=script&since={since}&prefix=app/"
     assert reasons(undo(world, query, BEARER, node).json["keys"]) == {"app/shared": "changed"}
     assert counts(undo(world, query + "&partial", BEARER, node)) == (1, 1)
-    assert state(world) == {"app/a": b"good", "app/shared": b"mended", "app/colleague": b"mine", "other": b"bad"}
+    assert state(world) == {"app/a": b"good", "app/shared": b"fixed", "app/colleague": b"mine", "other": b"bad"}
 
 
 def test_an_undo_by_author_needs_the_right_to_all_keys_or_a_prefix(guarded):

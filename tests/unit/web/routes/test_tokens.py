@@ -171,7 +171,7 @@ def test_a_follower_that_has_not_applied_a_new_token_waits_for_it(world, method,
     revoke(world)
 
 
-def test_a_reload_of_auth_token_spares_a_request_whose_token_is_being_checked(world):
+def test_a_reload_of_auth_token_does_not_end_a_request_whose_token_is_being_checked(world):
     held = hold_entries(world)
     connection = world.connect("follower")
     connection.request("GET", "/kv?stale", new_token(world, "app"))
