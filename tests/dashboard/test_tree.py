@@ -53,9 +53,9 @@ async def test_folders_show_their_number_of_keys_and_load_when_opened(browser: B
     assert await keys.rows() == [["1", "app", "4 B"], ["1", "users/", "3"], ["1", "zoo/", "1"]]
     assert await keys.page.evaluate(COUNT) == "5 keys"
     assert await keys.page.text("tree-age") == "Updated automatically"
-    requests = len(keys.page.requests)
+    requests = len(keys.requests())
     await keys.open_folder("users/")
-    assert len(keys.page.requests) == requests + 1
+    assert len(keys.requests()) == requests + 1
     await keys.open_folder("ops/")
     assert await keys.rows() == [
         ["1", "app", "4 B"],
@@ -206,7 +206,7 @@ async def test_only_the_last_search_counts_and_not_every_letter_sends_a_request(
         })()"""
     )
     await keys.search_by_prefix()
-    before = len(keys.page.requests)
+    before = len(keys.requests())
     await keys.page.fill("search", "a")
     await keys.page.until("window.held.length === 2")
     for text in ("ab", "abc", "ab"):
@@ -214,7 +214,7 @@ async def test_only_the_last_search_counts_and_not_every_letter_sends_a_request(
     await keys.search("ab")
     await keys.page.evaluate("(held.forEach((go) => go()), new Promise((resolve) => setTimeout(resolve, 0)))")
     assert await keys.names() == ["ab1", "abc1"]
-    requests = [url.partition("?")[2] for url in list(keys.page.requests.values())[before:] if "/kv?" in url]
+    requests = [url.partition("?")[2] for url in keys.requests()[before:] if "/kv?" in url]
     assert [query.partition("&")[0] for query in requests] == ["prefix=a", "prefix=a", "prefix=ab", "prefix=ab"]
 
 
@@ -277,9 +277,9 @@ async def test_a_refresh_shows_the_writes_of_others_without_moving_the_rows(brow
 async def test_the_tree_does_not_poll(browser: Browser, nodes: FakeNodes) -> None:
     store(nodes, "a")
     keys = await KeysPage.open(browser, nodes)
-    requests = [url for url in keys.page.requests.values() if "/kv" in url]
+    requests = keys.requests()
     await keys.page.until("/up [2-9] s/.test(document.querySelector('.node-about')?.textContent)")
-    assert [url for url in keys.page.requests.values() if "/kv" in url] == requests
+    assert keys.requests() == requests
     assert len(requests) == 2, "the first page and the number of keys"
 
 

@@ -118,10 +118,10 @@ async def test_matches_of_a_search_are_found_by_their_full_key(browser: Browser,
 @pytest_twisted.ensureDeferred
 async def test_typing_finds_loaded_rows_without_a_request(browser: Browser, nodes: FakeNodes) -> None:
     keys = await open_tree(browser, nodes, *[f"a{number:03}" for number in range(300)], "z")
-    before = len(keys.page.requests)
+    before = len(keys.requests())
     assert await press(keys, "z") == "a000", "that row is not loaded yet"
     assert await type_after_pause(keys, "a", "1", "5", "0") == "a150"
-    assert len([url for url in list(keys.page.requests.values())[before:] if "/kv?" in url]) == 0
+    assert len([url for url in keys.requests()[before:] if "/kv?" in url]) == 0
 
 
 @pytest_twisted.ensureDeferred
