@@ -151,8 +151,9 @@ CHAINS = {
     ),
     "another intermediate of the same root": untrusted(Setup(other=Leaf(issuer=SIBLING), trusted=[INTERMEDIATE])),
     "the root of the intermediate in the CA file": untrusted(Setup(trusted=[INTERMEDIATE])),
-    "only the leaf in the CA file": untrusted(Setup(trusted=[Leaf()])),
-    "only the leaf of a chain in the CA file": untrusted(Setup(other=CHAINED, trusted=[CHAINED])),
+    "only the leaf in the CA file": trusted_unlike_0_6(Setup(trusted=[Leaf()])),
+    "only the leaf of a chain in the CA file": trusted_unlike_0_6(Setup(other=CHAINED, trusted=[CHAINED])),
+    "another leaf of the same CA in the CA file": untrusted(Setup(trusted=[Leaf(common_name="another")])),
     "the leaf and its root in the CA file": trusted(Setup(trusted=[Leaf(), ROOT])),
     "signed by a leaf in the CA file": Row(
         Setup(other=Leaf(issuer=Leaf(common_name="no CA")), trusted=[Leaf(common_name="no CA")]), peers=NO, clients=NO

@@ -63,8 +63,6 @@ def test_a_name_matches_as_for_clients(tmp_path: Path, name: x509.GeneralName, h
         "the intermediate only in the CA file",
         "the intermediate and a leaf in the CA file",
         "another intermediate of the same root",
-        "only the leaf in the CA file",
-        "only the leaf of a chain in the CA file",
         "self-signed, and in the CA file",
     ],
 )
@@ -73,6 +71,13 @@ def test_a_chain_is_trusted_exactly_if_peers_trust_it(tmp_path: Path, name: str)
     files = write_files(tmp_path / "files", Setup(own=row.setup.other, trusted=row.setup.trusted))
     flaws = Chain.read(files.cert, files.ca).flaws(NOW, "node1", lambda _: True, FOR_PEERS)
     assert list(flaws) == ([] if row.peers == YES else ["unknown CA"])
+
+
+@pytest.mark.parametrize("name", ["only the leaf in the CA file", "only the leaf of a chain in the CA file"])
+def test_a_ca_file_with_only_the_nodes_own_certificate_is_reported(tmp_path: Path, name: str) -> None:
+    setup = TABLE[name].setup
+    files = write_files(tmp_path / "files", Setup(own=setup.other, trusted=setup.trusted))
+    assert list(Chain.read(files.cert, files.ca).flaws(NOW, "node1", lambda _: True, FOR_PEERS)) == ["unknown CA"]
 
 
 def with_negative_serial_number(pem: bytes) -> bytes:

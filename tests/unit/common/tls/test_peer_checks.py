@@ -5,10 +5,13 @@ from pathlib import Path
 import pytest
 
 from minicloud.common.tls.contexts import ca_file_context, new_context
-from minicloud.common.tls.errors import HOST_MISMATCH, UNKNOWN_ISSUER
+from minicloud.common.tls.errors import HOST_MISMATCH
 from minicloud.common.tls.session import TlsSession
 from tests.releases.tls.setups import Setup, write_files
 from tests.releases.tls.table import TABLE
+
+UNKNOWN_ISSUER = 20
+"""OpenSSL's ``X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY``."""
 
 
 def client_after_handshake(folder: Path, setup: Setup) -> TlsSession:
@@ -32,6 +35,8 @@ def client_after_handshake(folder: Path, setup: Setup) -> TlsSession:
         "the host as common name",
         "only the intermediate in the CA file",
         "the intermediate and a leaf in the CA file",
+        "only the leaf in the CA file",
+        "only the leaf of a chain in the CA file",
         "self-signed, and in the CA file",
     ],
 )
@@ -46,8 +51,7 @@ def test_a_good_certificate_is_accepted(tmp_path: Path, row: str) -> None:
         ("the common name beside an address", HOST_MISMATCH),
         ("the common name beside another name", HOST_MISMATCH),
         ("another intermediate of the same root", UNKNOWN_ISSUER),
-        ("only the leaf in the CA file", UNKNOWN_ISSUER),
-        ("only the leaf of a chain in the CA file", UNKNOWN_ISSUER),
+        ("another leaf of the same CA in the CA file", UNKNOWN_ISSUER),
     ],
 )
 def test_a_refused_server_gets_no_data(tmp_path: Path, row: str, code: int) -> None:
