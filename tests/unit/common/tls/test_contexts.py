@@ -39,11 +39,17 @@ def test_a_variable_replaces_that_list_even_if_it_leads_nowhere(
     assert trusted_names() == []
 
 
+@pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "SSL_CERT_DIR"])
+def test_an_empty_variable_counts_as_unset(monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
+    monkeypatch.setenv(variable, "")
+    assert trusted_names() == ["system"]
+
+
 def test_a_ca_file_without_certificates_trusts_nobody() -> None:
     assert trusted_names(b"\n") == []
 
 
-def test_the_keys_of_sessions_are_never_logged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_keys_of_sessions_are_not_logged_by_default(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SSLKEYLOGFILE", str(tmp_path / "keys"))
     assert client_context().keylog_filename is None
 
