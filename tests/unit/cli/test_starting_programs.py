@@ -114,6 +114,20 @@ def test_any_other_parenthesis_stays_unquoted(script: str) -> None:
     assert line_for(script, "length(@)") == "length(@)"
 
 
+@pytest.mark.parametrize("script", ["call other %*", "other.cmd %1", 'call "%~dp0other.cmd" %*', "call .\\other %1"])
+@pytest.mark.parametrize(
+    ("other", "line"),
+    [
+        ("echo %1", "length(@)"),
+        ("if exist a (tool %*)", '"length(@)"'),
+        ("call other %*", '"length(@)"'),
+    ],
+)
+def test_a_called_batch_file_decides_whether_a_parenthesis_is_quoted(script: str, other: str, line: str) -> None:
+    Path("other.cmd").write_text(other)
+    assert line_for(script, "length(@)") == line
+
+
 def test_an_opening_parenthesis_is_quoted_only_for_a_program_in_a_block() -> None:
     assert line_for("(tool %*)", "(a") == '"(a"'
     assert line_for("(echo %*)", "(a") == "(a"
