@@ -11,6 +11,7 @@ from tests.dashboard.browser import Browser
 from tests.dashboard.cluster_page import LIVE
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.real_node import labelled, until_diff
+from tests.dashboard.services_page import FAILED, ServicesPage, record, record_key
 from tests.surroundings.places import SURROUNDINGS, Place, two_clusters_by_options
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("dashboard")]
@@ -102,3 +103,12 @@ async def test_a_lock_is_released(keys: KeysPage, place: Place) -> None:
         await keys.message("The lock is released", "locks-message")
         place.admin.put("jobs/done", "yes", fence=lock)
     assert stored(place, "jobs/") == {}
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_failed_service_is_noticed_and_shown(keys: KeysPage, place: Place) -> None:
+    place.admin.put(record_key("shop", "web1"), record(**FAILED), ttl="1h")
+    await keys.page.until_text("services-alert", "shop")
+    await keys.page.click("to-services")
+    await ServicesPage(keys.page).until_rows(["web1", "failed", "12", "POOL", "the program ended with status 1"])
+    assert list(stored(place, "rollout/")) == [record_key("shop", "web1")]
