@@ -64,7 +64,7 @@ class SnapshotMeta:
     index: int
     """Last included index: the last entry that the snapshot covers."""
     term: int
-    """Term of that entry."""
+    """Term of the entry at ``index``."""
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int

@@ -1,4 +1,4 @@
-"""The effects that the driver carries out for consensus."""
+"""The effects that the Raft state machine asks its driver to carry out."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ReceivedChunk(Struct, frozen=True, gc=False):
 
 
 class Ready(Struct, frozen=True):
-    """One set of effects. Either all of them need the disk, or none do.
+    """One set of effects. Either all of the effects need the disk, or none of them do.
 
     The driver sends, saves and applies in the order of these fields. Then it calls ``advance``, or ``retract`` if the disk
     is full. After ``advance``, it deals with the reads and with ``snapshots_wanted``.
@@ -38,7 +38,9 @@ class Ready(Struct, frozen=True):
     hard_state: HardState | None = None
     """The term and vote to save; None if unchanged."""
     snapshot: SnapshotMeta | None = None
-    """The received snapshot that replaces the log. The driver passed it to ``snapshot_received``."""
+    """A received snapshot that must now replace the log. This is the snapshot that the driver
+    reported with ``Raft.snapshot_received``.
+    """
     batches: Sequence[Batch] = ()
     """Entries to save. Any entries on disk at the same or later indexes are removed first."""
     messages_after_sync: Sequence[Envelope] = ()

@@ -14,7 +14,7 @@ def best_voter(raft: State) -> str | None:
 
 
 def begin(raft: State, target: str | None) -> str:
-    """Begin a transfer; return its target. While it is under way, no proposals are accepted."""
+    """Begin a transfer, and return its target. No proposals are accepted during a transfer."""
     target = target or best_voter(raft)
     if target is None:
         raise Rejected("No other voter responds.")
@@ -45,7 +45,10 @@ def send_timeout_now(raft: State, lead: Leadership) -> None:
 
 
 def tick(raft: State, lead: Leadership) -> None:
-    """Give up after an election timeout: a transfer must not block writes for longer than an election does."""
+    """Count a tick, and abandon the transfer after an election timeout.
+
+    A transfer blocks writes, and must not block them for longer than an election would.
+    """
     if lead.transfer is None:
         return
     lead.transfer.elapsed += 1
