@@ -1,7 +1,11 @@
 """Chooses the settings of an instance's first process. No I/O.
 
-The first row that fits applies. "The history" stands for the latest other settings that another
-instance has passed with.
+An *instance* is one ``cloudctl run``. It watches each new process of its program for some time,
+which is a *trial*. The process and its settings have *passed* if it is still healthy at the end.
+
+Earlier settings can come from two places. "The cache" is this instance's file. "The history" means
+settings that have passed on another instance, which we read from the cluster's history. The first
+row that fits applies:
 
 ==============================  ===============  ==============================
 the newest settings             it starts with   it can roll back to
@@ -12,9 +16,10 @@ have failed elsewhere           the history      the same
 any other                       the newest       the history, or else the cache
 ==============================  ===============  ==============================
 
-If the settings in the middle column do not exist, the instance starts with the newest. It does not
-prefer proven settings in general: those may crash after they have passed, and the change that fixes
-them would then never get its turn.
+If the settings in the middle column do not exist, the instance starts with the newest settings.
+
+Why not always start with settings that have passed? The program may crash with them some time after
+the trial. All instances would then keep restarting, and the change that fixes it would never be tried.
 """
 
 from __future__ import annotations
@@ -34,7 +39,7 @@ class FirstStart:
     newest: SettingsVersion
     has_newest_passed: bool
     earlier: SettingsVersion | None
-    """Other settings that have passed."""
+    """Settings that have passed and differ from the newest. The instance can roll back to them."""
     starts_with_earlier: bool
     reason_to_give_up: str
     """Set if the newest settings have failed because too many of their trials were interrupted."""
@@ -47,7 +52,7 @@ def plan_first_start(
     passed_elsewhere: Sequence[SettingsVersion],
     others: Others,
 ) -> FirstStart:
-    """Apply the table. ``passed_elsewhere``: from the history, the latest first."""
+    """Apply the table above. ``passed_elsewhere`` are the settings from the history, the latest first."""
     has_passed = others.have_passed or newest == cached or newest in passed_elsewhere
     from_history = next((settings for settings in passed_elsewhere if settings != newest), None)
     from_cache = None if cached == newest else cached

@@ -1,6 +1,10 @@
 """The record that each instance publishes about itself. No I/O.
 
-A record is an expiring JSON key. It has no value of a setting, and no hash of one::
+An *instance* is one ``cloudctl run``. It watches each new process of its program for some time,
+which is a *trial*. The process and its settings have *passed* if it is still healthy at the end.
+
+A record is a JSON key with a TTL. Settings may be secret, so a record never contains their values,
+not even as a hash::
 
     rollout/shop/lock/instances/web1-5f3a9c =
         {"state": "failed", "prefixes": ["shop/"], "revision": 12, "newest_revision": 14,
@@ -28,7 +32,7 @@ RECORD_EVERY_S = 10.0
 """How often an instance writes its record while nothing changes."""
 
 MAX_RECORD_NAMES = 50
-"""How many variables a record names. The limit keeps the listing of a large service small."""
+"""The most names of variables that a record lists. The limit keeps the listing of a large service small."""
 
 MAX_REASON_CHARACTERS = 500
 """A longer reason is cut. The log of the instance has the whole text."""
@@ -40,23 +44,23 @@ class InstanceState(StrEnum):
     """What an instance says about itself."""
 
     STARTING = "starting"
-    """No process has served since ``cloudctl`` was started."""
+    """``cloudctl`` has just been started, and none of its processes has finished a trial yet."""
     ON_TRIAL = "on_trial"
-    """The instance is restarting, or its new process has not passed yet."""
+    """The instance is restarting its program, or the new process is still in its trial."""
     CURRENT = "current"
-    """The process has passed with the newest settings."""
+    """The process runs with the newest settings, and has passed its trial."""
     WAITING = "waiting"
     """The process serves with earlier settings, and the instance waits for its turn."""
     FAILED = "failed"
-    """The newest settings have failed, so the process serves with earlier ones."""
+    """The trial of the newest settings has failed, so the process serves with earlier ones."""
     REFUSED = "refused"
-    """The newest settings cannot become variables, so the process serves with earlier ones."""
+    """The newest settings are not valid as environment variables, so they were never tried."""
     UNHEALTHY = "unhealthy"
     """The first process is not healthy. It runs on, because there are no earlier settings."""
     DOWN = "down"
-    """No settings work."""
+    """The program fails with both the newest and the earlier settings."""
     STOPPED = "stopped"
-    """``cloudctl`` has been stopped, or a process has ended after it had passed."""
+    """``cloudctl`` has been stopped, or the program has exited after its trial."""
 
     @property
     def is_away(self) -> bool:
@@ -75,24 +79,27 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     state: InstanceState
     prefixes: tuple[str, ...]
     revision: _Number
-    """The change that led to the settings of the process."""
+    """The revision of the settings with which the process runs."""
     newest_revision: _Number
-    """The last change that the instance knows."""
+    """The revision of the newest settings that the instance has read."""
     checked_revision: _Number
-    """At this revision, the cluster had no newer settings than those that the instance knows."""
+    """The cluster's revision when the instance last confirmed that it had missed no change."""
     lacks: tuple[str, ...] = ()
-    """The first variables in which the newest settings differ from those of the process."""
+    """The names of the variables that differ between the running and the newest settings. The list
+    is cut after MAX_RECORD_NAMES."""
     lacks_count: _Number = 0
+    """How many variables differ in all."""
     has_failed: bool = False
-    """Whether the instance has failed with the newest settings, refuses them, or runs them
-    unhealthy. This is also set while a rollback is still on trial."""
+    """True if the newest settings have failed their trial here, are invalid, or run in a process
+    that is unhealthy. It is already true while the rollback is in its own trial."""
     reason: str = ""
+    """Why the settings have failed, or why the instance is down or has stopped."""
     newest_id: str = ""
     """The ``PrefixState.id`` of the newest settings."""
     passed_id: str = ""
-    """The ``PrefixState.id`` of the last settings that are known to have passed, if there are any."""
+    """The ``PrefixState.id`` of the last settings that have passed a trial. Empty if none are known."""
     passed_read_revision: _Number = 0
-    """A revision at which the history has those settings."""
+    """The revision at which a new instance can read those settings from the history."""
 
 
 _decode_record = msgspec.json.Decoder(InstanceRecord).decode

@@ -1,4 +1,7 @@
-"""Repeats the requests of an instance in the background. A failure is only ever a warning."""
+"""Repeats the requests of ``cloudctl run`` in the background.
+
+If a request fails, we log a warning, and the program keeps running.
+"""
 
 from __future__ import annotations
 
@@ -18,21 +21,21 @@ _Content = TypeVar("_Content")
 
 
 class Trouble:
-    """A warning that is written once, and again only after the trouble has ended in between."""
+    """Logs one warning for a series of failed requests. A success ends the series."""
 
     def __init__(self, description: str) -> None:
         self._description = description
-        self._is_known = False
+        self._has_warned = False
 
     def warn(self, error: ClientError) -> None:
-        """Write the warning, unless the trouble is known."""
-        if not self._is_known:
-            self._is_known = True
+        """Log the warning, unless it was already logged for this series."""
+        if not self._has_warned:
+            self._has_warned = True
             output.write_message(f"cloudctl: Warning: {self._description}: {printable(str(error))}")
 
     def end(self) -> None:
         """Take note that the request has succeeded."""
-        self._is_known = False
+        self._has_warned = False
 
 
 class RepeatedWrite(Generic[_Content]):

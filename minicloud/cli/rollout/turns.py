@@ -1,4 +1,4 @@
-"""The lock with which the instances take turns."""
+"""The lock with which the instances of a service take turns, so that only one restarts at a time."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class TurnLock:
         self._trouble = Trouble(f"the lock {lock_name!r} cannot be held")
         self._holding: Task[None] | None = None
         self._lock: TwistedLock | None = None
-        """The last acquisition. Each one has a new object."""
+        """The lock as it was last acquired. Each acquisition creates a new object."""
 
     def want(self, is_wanted: bool) -> None:
         """Queue for the lock and hold it, or give it up. Call this several times a second."""
