@@ -1,7 +1,11 @@
-"""The links between nodes: lines of JSON over TCP, opened by a handshake in which both sides prove the cluster secret.
+"""The connections between nodes, which we call *links*.
 
-Each node dials every other member, so each pair of members has two links. A node receives on both. It sends on its outgoing
-link if it has one, and otherwise on the incoming link. So a new node can respond to the leader without knowing the leader's address.
+A link carries lines of JSON over TCP. It opens with a handshake, in which both sides prove that
+they know the cluster secret.
+
+Each node dials (connects to) every other member, so each pair of members has two links. A node
+receives on both. It sends on its outgoing link if it has one, and otherwise on the incoming link.
+So a new node can respond to the leader without knowing the leader's address.
 
 Both sides send empty lines as keep-alives. Large messages are sent in pieces, so that heartbeats can overtake them on a slow link
 (:mod:`minicloud.peer.lines`, :mod:`minicloud.peer.window`).

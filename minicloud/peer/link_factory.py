@@ -1,4 +1,4 @@
-"""Makes the links of one node."""
+"""Creates a node's links (its connections to peers), and the diallers that open and reopen them."""
 
 from __future__ import annotations
 
@@ -61,9 +61,8 @@ class LinkFactory:
     def listen(self, raft_addr: str, admit: Callable[[RemotePeer], RejectionReason | None]) -> Deferred[IListeningPort]:
         """Accept connections at this node's own address; fails with CannotListenError.
 
-        Args:
-            raft_addr: ``host:port``.
-            admit: accepts or rejects each peer that proved the secret, see AcceptorHandshake.
+        Args: raft_addr: ``host:port``. admit: accepts or rejects each peer that has proved that it
+        knows the cluster secret, see AcceptorHandshake.
         """
 
         def begin(names: CertificateNames) -> AcceptorHandshake:
