@@ -1,4 +1,8 @@
-"""Reads the folder ``client`` that ``cloudctl init`` writes, for ``cloudctl`` and the Python clients."""
+"""Reads a client folder, for ``cloudctl`` and the Python clients.
+
+``cloudctl init`` writes this folder under the name ``client``. It holds the addresses of the
+servers, and optionally a token and a CA certificate, each in its own file.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,11 @@ NO_FOLDER = ClientFolder("", "", "", None)
 
 
 def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) -> ClientFolder:
-    """Read a client folder. Raises ValueError, which names the file but never shows the token."""
+    """Read a client folder.
+
+    Raises ValueError if a file is invalid. The message names the file but never shows the token. If
+    ``needs_valid_token`` is False, an invalid token file is treated as if it were missing.
+    """
     path = Path(os.path.expanduser(folder)).absolute()
     token_file = path / TOKEN_FILE
     ca_file = path / CA_FILE
@@ -53,7 +61,7 @@ def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) ->
 
 
 def read_content(path: Path) -> bytes:
-    """Return the bytes of one of the files. Raises OSError and BadInput."""
+    """Return the content of a file in the client folder. Raises OSError and BadInput."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:

@@ -1,4 +1,7 @@
-"""Decides on the servers, the token and the CA, for ``cloudctl`` and the clients' ``from_env``.
+"""Decides which servers, token and CA to use, for ``cloudctl`` and the clients' ``from_env``.
+
+Together, these three are called the *connection*. A *client folder* is a folder that stores a
+connection in files; ``cloudctl init`` writes one.
 
 The servers and the token each come from the first of these sources that has them:
 
@@ -11,9 +14,10 @@ Two rules keep a token from being sent to the wrong place:
 
 - If the folder's servers use HTTPS, its token never goes over plain HTTP, and an address without a
   scheme means HTTPS.
-- ``cloudctl`` passes its connection to the programs that it starts, through the same environment
-  variables. It records in MARKS_VARIABLE which variables it has set. If such a program selects
-  another client folder, those variables are ignored.
+- When ``cloudctl`` starts a program, it can hand its connection to that program in the environment
+  variables above. It then records in MARKS_VARIABLE which variables it has set; these records are
+  called *marks*. If the program selects a different client folder, the variables that ``cloudctl``
+  has set are ignored.
 """
 
 from __future__ import annotations
@@ -45,16 +49,17 @@ MARKS_VARIABLE = "CLOUDCTL_PASSED"
 Each variable that cloudctl has set appears with a checksum of its value. If the checksum no longer
 matches, the program has set that variable itself.
 
-``https_token`` is the checksum of a token that must not be sent over plain HTTP. So that rule still
-applies if the program unsets MINICLOUD_CLIENT.
+``https_token`` is the checksum of a token that must not be sent over plain HTTP. It is recorded
+here so that the token stays protected even if the program unsets MINICLOUD_CLIENT.
 
 ``token_file`` has the path of the file from which the token came, and the token's checksum.
 """
 
 OUTER_VARIABLE = "CLOUDCTL_OUTER_SERVER"
-"""The variable in which cloudctl names its own servers if it starts a program without passing its
-connection on. It is used only for ``fallback_warning``, and is not set if those servers include the
-default server.
+"""The variable that tells a child program which servers its parent cloudctl uses.
+
+cloudctl sets it when it starts a program without handing over its connection, unless its servers
+include the default server. Only ``fallback_warning`` reads it.
 """
 
 _DESCRIPTOR_PATHS = ("/dev/stdin", "/dev/fd/", "/proc/self/")
@@ -72,14 +77,16 @@ class HttpsToken(str):
 
 @frozen
 class CredentialFile:
-    """The file of a token or a CA, which a client may read again."""
+    """A file that holds a token or a CA. A client may reread it to pick up a new value."""
 
     path: str
     """The absolute path. Symbolic links are not resolved, because a mounted secret is updated by
     changing a link.
     """
     folder_servers: str = ""
-    """If the file is in a client folder: the servers that the folder named at the start."""
+    """The servers that the client folder listed when it was first read. Empty if this file is not
+    in a client folder.
+    """
 
 
 @frozen(kw_only=True)
@@ -87,11 +94,11 @@ class ChosenCluster:
     """How to reach a cluster."""
 
     servers: tuple[str, ...]
-    """The addresses of the servers, one for each item. They have not been validated yet."""
+    """The address of each server. The addresses have not been validated yet."""
     token: str = field(default="", repr=False)
     folder: ClientFolder = NO_FOLDER
-    """The client folder, if any. Where its servers or its token apply, they are already in
-    ``servers`` and ``token``.
+    """The client folder, or NO_FOLDER. If the folder's servers or token were chosen, they have
+    already been copied into ``servers`` and ``token``.
     """
     servers_source: str = ""
     """The option, variable or folder from which the servers come, for messages. Empty if the
@@ -102,12 +109,17 @@ class ChosenCluster:
 
     @property
     def ca_file(self) -> str | None:
-        """The file with the CAs to trust. None for the system's CAs, or without HTTPS."""
+        """The file with the CAs to trust. None if the system's CAs apply, or if no server uses
+        HTTPS.
+        """
         return self.folder.ca_file if any(map(is_https, self.servers)) else None
 
     @property
     def exposed_token(self) -> str:
-        """The token, or an empty string if it is only for HTTPS and a server uses plain HTTP."""
+        """The token that may be sent to these servers.
+
+        It is empty if the token is restricted to HTTPS and one of the servers uses plain HTTP.
+        """
         is_held_back = isinstance(self.token, HttpsToken) and not all(map(is_https, self.servers))
         return "" if is_held_back else self.token
 
@@ -126,12 +138,12 @@ def choose(
     token_path: str | None = None,
     folder_name: str | None = None,
 ) -> ChosenCluster:
-    """Return the connection for an environment and the options that are given. Raises ValueError."""
+    """Choose the connection from the environment and the given options. Raises ValueError."""
     variables = variables_that_count(environ, folder_name)
     path = folder_name or variables.get(CLIENT_VARIABLE)
     passed_file = _passed_token_file(environ, variables.get(TOKEN_VARIABLE, ""))
-    # If cloudctl has passed a token on, tolerate an invalid token file in the folder. The operator
-    # may be rewriting that file right now, and the job does not need it yet.
+    # If a parent cloudctl has handed us the token, tolerate an invalid token file in the folder.
+    # The operator may be rewriting that file right now, and we already have a token to work with.
     needs_valid_token = passed_file is None or bool(folder_name)
     folder = read_client_folder(path, needs_valid_token=needs_valid_token) if path else NO_FOLDER
     preferred = folder if folder_name else NO_FOLDER
@@ -206,9 +218,10 @@ def fallback_warning(environ: Mapping[str, str], connection: ChosenCluster) -> s
 
 
 def variables_that_count(environ: Mapping[str, str], folder_name: str | None = None) -> dict[str, str]:
-    """Return the connection variables that are set and that apply.
+    """Return the connection variables that are set, except those that must be ignored.
 
-    A variable does not apply if cloudctl has set it for another client folder than the current one.
+    A variable is ignored if a parent cloudctl has set it, and this program has since selected a
+    different client folder.
     """
     variables = {name: environ[name] for name in VARIABLES if environ.get(name, "").strip()}
     marks = _marks_in(environ)
@@ -261,7 +274,9 @@ def _token_in_variable(text: str) -> str:
 
 
 def _passed_token_file(environ: Mapping[str, str], token: str) -> CredentialFile | None:
-    """If cloudctl has passed this token on, return its file. Otherwise, return None."""
+    """Return the file that ``token`` came from, if a parent cloudctl supplied the token,
+    or None.
+    """
     match _marks_in(environ).get("token_file"):
         case {"path": str(path), "folder_servers": str(servers), "checksum": checksum} if checksum == _checksum(token):
             return CredentialFile(path, servers)

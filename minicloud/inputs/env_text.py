@@ -16,7 +16,7 @@ _SKIPPED = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
 """Matches the white space and the comments between two assignments."""
 
 NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
-"""The beginning of an assignment."""
+"""Matches the beginning of an assignment, up to and including the ``=``."""
 _QUOTED = re.compile(
     r"""[ \t]*(?:'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE
 )
@@ -80,9 +80,9 @@ def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[Assignment]
 def in_any_dialect(text: str) -> tuple[list[Assignment], int]:
     """Return the assignments, and the number of the first ambiguous line. Raises BadInput.
 
-    The text is read as a shell would read it. If that fails, it is read as python-dotenv would. A
-    line is ambiguous if both can read the text, but get different values. If no line is ambiguous,
-    the number is 0.
+    The text is parsed twice: by the rules of a shell, and by the rules of python-dotenv. The
+    shell's result is preferred if there is one. A line is ambiguous if both attempts succeed, but
+    give different values for that line. If no line is ambiguous, the number is 0.
     """
     readings = []
     errors = []

@@ -17,8 +17,9 @@ files were concatenated.
 _STRING = r'("(?:[^"\\\n]|\\.)*+"?)'
 _COMMENT = re.compile(_STRING + r"|//.*|/\*(?s:.*?)\*/|(/\*(?s:.*))")
 _LAST_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
-"""Both patterns also match strings, and ``_COMMENT`` matches an unclosed comment. These matches are
-captured in groups, and ``relax`` leaves them unchanged.
+"""``_COMMENT`` and ``_LAST_COMMA`` match what ``relax`` removes. Both also match whole strings, so
+that a comment or comma inside a string is skipped, and ``_COMMENT`` also matches an unclosed
+comment. These extra matches are captured in groups, and ``relax`` leaves them unchanged.
 """
 
 NUMBER_OR_BOOLEAN = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
@@ -28,7 +29,7 @@ _LONGEST_QUOTE = 60
 
 
 class Literal(str):
-    """A number, ``true`` or ``false``, as it is written."""
+    """The source text of a number, ``true`` or ``false``."""
 
     __slots__ = ()
 
@@ -48,7 +49,7 @@ _decode = json.JSONDecoder(
 
 
 class _Cursor:
-    """A position in a text. It always skips white space."""
+    """A position in a text. After each move, the cursor skips any white space."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -110,7 +111,7 @@ class _Cursor:
 
 
 def parse(text: str) -> Any:
-    """Return the one value in a text. Raises BadInput."""
+    """Parse a text that contains exactly one JSON value. Raises BadInput."""
     cursor = _Cursor(text)
     value = cursor.value()
     if not cursor.has_ended:
@@ -138,7 +139,7 @@ def items(text: str) -> Iterator[tuple[int, Any]]:
 def relax(text: str) -> str:
     """Replace comments and trailing commas with spaces, so that all positions stay the same.
 
-    JSON does not allow them, but files that people edit often contain them.
+    JSON allows neither comments nor trailing commas, but hand-edited files often contain them.
     """
     for pattern in (_COMMENT, _LAST_COMMA):
         text = pattern.sub(lambda found: found[0] if found.lastindex else re.sub(".", " ", found[0]), text)

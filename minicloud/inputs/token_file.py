@@ -1,4 +1,4 @@
-"""Reads the file of ``--token-file``."""
+"""Reads the token from the file that the option ``--token-file`` names."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from minicloud.inputs.secret_lines import first_of, secrets_in
 from minicloud.inputs.text import BadInput, to_utf8
 
 _MAX_FILE_BYTES = 1024 * 1024
-"""How much of the file is read. It may be a ``.env`` file with other variables."""
+"""The maximum number of bytes to read. The limit is generous, because the file may be a ``.env``
+file that also sets other variables.
+"""
 
 
 def read_token_file(path: str) -> str:
@@ -26,9 +28,13 @@ def read_token_file(path: str) -> str:
 
 
 def _token_in(text: str) -> str:
-    """Return the first token of a file such as a node's ``auth_token_file``, or "". Raises BadInput."""
+    """Return the first token in a file's text, or an empty string if the text is not valid.
+
+    The file may hold several tokens, as a node's ``auth_token_file`` does. Raises BadInput.
+    """
     tokens = [first_of(each) for each in secrets_in(text, "auth_token")]
     if not tokens and text.lstrip().startswith("#"):
-        # A file with a single word that begins with # holds a token, not a comment.
+        # The file seems to hold only a comment. But a token may begin with #, so treat it as a
+        # token.
         return text.strip()
     return tokens[0] if 0 < len(tokens) <= MAX_SECRETS and all(map(is_token, tokens)) else ""

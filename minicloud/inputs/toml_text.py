@@ -14,12 +14,14 @@ from minicloud.inputs.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
 MAX_NESTING_COST = 2_000_000
-"""The budget for the dotted names of a small file; ``_check_nesting`` defines their cost. A single
-name with 1,000 parts fits into this budget.
+"""The base budget for the dotted names in a file, such as ``a.b.c``. ``_check_nesting`` explains
+how the cost of a name is computed. A single name with 1,000 parts fits into this budget.
 """
 
 NESTING_COST_PER_CHARACTER = 16
-"""Each character of the file adds this much to the budget. Ordinary files need about 1."""
+"""Each character of the file adds this much to the budget. The names in an ordinary file cost about
+1 per character.
+"""
 
 _ERROR = re.compile(
     r"(?P<reason>.*?)(?: \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\))?", re.DOTALL
@@ -81,8 +83,8 @@ def _check_nesting(text: str) -> None:
     """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the memory.
 
     For each part of a name, tomllib keeps the whole path to that part, which begins with the name
-    of the section. So the cost of a name is its number of parts times the length of that path. A
-    file of 20 kB can take gigabytes.
+    of the section. So the cost of a name is its number of parts times the length of that path.
+    Without a limit, parsing a file of 20 kB could take gigabytes of memory.
     """
     bare = _STRING_OR_COMMENT.sub(_blank_out, text)
     budget = MAX_NESTING_COST + NESTING_COST_PER_CHARACTER * len(text)
@@ -121,7 +123,7 @@ def _load(text: str) -> dict[str, Any]:
 
 
 def _fraction(text: str) -> str:
-    """Keep a float as text. It becomes a Literal if it is a valid JSON number, unlike ``inf``."""
+    """Keep a float as text. Return a Literal if the text is a valid JSON number; ``inf`` is not."""
     text = text.replace("_", "").removeprefix("+")
     return Literal(text) if NUMBER_OR_BOOLEAN.fullmatch(text) else text
 
@@ -135,8 +137,9 @@ def _as_written(value: Any) -> Any:
     if isinstance(value, int):
         try:
             return Literal(str(value).lower())
-        # Python limits the number of digits that it converts. tomllib hits that limit only for a
-        # decimal number, so a hexadecimal number fails here.
+        # Python limits the number of digits in a conversion between int and decimal text. tomllib
+        # has already refused a decimal number that is too long. But it accepts a hexadecimal number
+        # of any length, so such a number fails only here.
         except ValueError:
             raise BadInput("a whole number has too many digits; put it in quotes") from None
     if isinstance(value, date):

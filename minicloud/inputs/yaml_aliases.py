@@ -22,7 +22,7 @@ MAX_VALUES = 1_000_000
 """The maximum number of values in a file with aliases, after all aliases are expanded."""
 
 MAX_ADDED_CHARACTERS = 32 * 1024 * 1024
-"""How many characters the expanded keys and values may have beyond the length of the file."""
+"""After expansion, the keys and values may be longer than the file by this many characters."""
 
 
 class _Size(NamedTuple):
@@ -30,8 +30,8 @@ class _Size(NamedTuple):
 
     values: int
     characters: int
-    """The total length of the keys and values. A name counts once for each value below it, because
-    it becomes part of each value's key.
+    """The total length of the keys and values. Nested names are later joined into keys such as
+    ``db/port``, so the name ``db`` counts once for each value below it.
     """
 
 

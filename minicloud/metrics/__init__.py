@@ -1,7 +1,8 @@
 """The metrics of a node for Prometheus. ``docs/monitoring.md`` explains them to users.
 
-The module ``counted`` counts events and renders the page for Prometheus. ``requests`` has the HTTP metrics. ``gauges`` reads the
-current state of the node at each scrape.
+The module ``counted`` counts events and renders the page for Prometheus.
+``requests`` has the HTTP metrics. ``gauges`` reads the current state of the node at each scrape.
+``lockless`` has a fast counter and a fast histogram.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A counter and a histogram without locks, for use in a single thread.
 
-The classes of prometheus-client take a lock for each update. That cost matters, because a single
-write updates four metrics.
+The classes of prometheus-client take a lock for each update. That cost matters, because each write
+to the store updates four metrics.
 """
 
 from __future__ import annotations

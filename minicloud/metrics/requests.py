@@ -1,4 +1,8 @@
-"""HTTP metrics. Requests are counted in batches: updating the metrics each time would cost more than parsing the request."""
+"""Metrics for HTTP requests, key operations and connections.
+
+Requests are counted in batches, because updating the metrics after each request would cost more
+than parsing the request.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ class _Durations:
 
 @define(eq=False)
 class HttpRequests(Collector):
-    """Requests by method, route and status, and how long they took.
+    """Counts requests by method, route and status, and records how long they took.
 
     ``route`` is a template such as ``/kv/{key}``, which keeps the number of series small.
     """
@@ -91,12 +95,16 @@ class OperationCounters(Collector):
 
 @frozen(eq=False)
 class ConnectionCounters(Collector):
-    """Connections of the HTTP port."""
+    """Exports the number of connections to the HTTP port."""
 
     server: Server
 
     def collect(self) -> Iterable[Metric]:
-        """Return how many connections are open, and how many were accepted, closed to make room, or rejected."""
+        """Return how many connections are open, and how many were accepted, shed or refused.
+
+        When the port is at its connection limit, the server either closes an existing connection
+        (sheds it) or closes the new connection (refuses it).
+        """
         counters = self.server.counters
         yield GaugeMetricFamily("http_connections", "Open connections.", value=len(self.server.connections))
         yield CounterMetricFamily("http_connections_accepted", "Connections accepted.", value=counters.accepted)

@@ -1,5 +1,8 @@
 """Decides which node leads, and which members are up. The verdict and the dashboard both use this.
 
+The *verdict* is the summary of a cluster's health that ``cloudctl status`` shows. The *observer* is
+the program that has asked the nodes for their status.
+
 A member is *up* if it takes part in the cluster. The first row that applies decides:
 
 ===================================================================  ==========================================================
@@ -15,9 +18,10 @@ otherwise                                                            down: it ru
 ===================================================================  ==========================================================
 
 (1) The state is unknown if the observer does not know whether the member responds. It is also
-unknown if there is a leader, but the leader does not respond over HTTP, or seems to have no
-majority. A leader without a majority would step down. So in that case, it is the HTTP connections
-that fail, and a member's silence proves nothing.
+unknown if the nodes name a leader, but that leader does not respond over HTTP, or too few voters
+respond to form a majority. A leader steps down when it loses its majority. Since this one still
+leads, the fault probably lies in the observer's HTTP connections, and a member that does not
+respond may well be up.
 """
 
 from __future__ import annotations
@@ -29,7 +33,9 @@ from attrs import evolve
 from minicloud.verdict.observed import Observed
 
 ELECTION_MS = 5000
-"""How long a node may be without a leader before an election no longer explains that."""
+"""How long an election may take. If a node has had no leader for longer, something else
+is wrong.
+"""
 
 _OUT_OF_CONSENSUS = ("data_lost", "copy", "displaced", "folder_unreachable", "disk_full")
 """With these values of ``problem_code``, a node neither votes nor confirms writes."""
@@ -57,21 +63,24 @@ class ClusterHealth:
 
     @property
     def down(self) -> list[Observed]:
-        """The members that are known to take no part."""
+        """The members that are known to be down."""
         return [node for node in self.members if self.is_up(node.node_id) is False]
 
     def count_voters(self, is_up: bool | None) -> int:
-        """Return how many voters are up, down or unknown."""
+        """Count the voters that are up (True), down (False) or in an unknown state (None)."""
         return sum(self.is_up(node.node_id) is is_up for node in self.voters)
 
     def _is_http_failing(self) -> bool:
-        """Return whether the case of footnote (1) applies, in which silence proves nothing."""
+        """Return whether the observer's HTTP connections seem to fail, rather than the nodes.
+
+        See note (1) in the module docstring.
+        """
         may_have_majority = len(self.voters) - self.count_voters(is_up=False) >= self.quorum
         return self.leader is not None and not (self.leader.responds and may_have_majority)
 
 
 def had_leader_lately(node: Observed) -> bool:
-    """Return whether an election can explain why a node has no leader now."""
+    """Return whether a node has heard from a leader within the time that an election may take."""
     contact_ms = node.status.last_contact_ms
     return contact_ms is not None and contact_ms < ELECTION_MS
 
@@ -83,7 +92,9 @@ def has_just_started(node: Observed) -> bool:
 
 
 def _without_foreign_status(node: Observed) -> Observed:
-    """If another node has responded at this node's address, treat this node as not responding."""
+    """If a node with a different id has responded at this node's address, treat this node as
+    silent.
+    """
     if node.status.node_id in ("", node.node_id):
         return node
     return evolve(node, status=None, responds=False)
@@ -92,8 +103,9 @@ def _without_foreign_status(node: Observed) -> Observed:
 def _leader_among(members: Sequence[Observed]) -> Observed | None:
     """Return the current leader, or None.
 
-    That is the leader that the member with the newest term names. A leader that is unhealthy,
-    silent or no longer leading is skipped.
+    Go through the members, highest term first, and return the first leader that one of them names.
+    Skip a leader that is reported as unhealthy, or that says it no longer leads. Also skip a leader
+    that does not respond, unless it is reported as healthy.
     """
     by_id = {node.node_id: node for node in members}
     for node in sorted(members, key=lambda node: -node.status.term):
