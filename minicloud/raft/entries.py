@@ -38,7 +38,7 @@ class Entry(Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class Batch(Struct, frozen=True, gc=False):
-    """Consecutive entries."""
+    """Consecutive log entries that are sent or stored together."""
 
     entries: Sequence[Entry]
     encoded: bytes = b""
