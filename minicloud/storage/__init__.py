@@ -22,5 +22,6 @@ Four rules make a crash harmless at any moment:
   detected.
 - Each log record stores how much of its segment was already synced. A restart uses this number to tell damage from a torn
   write: see :mod:`minicloud.storage.segment`.
-- Old files go once their replacement is durable. Log segments are removed in order, the oldest first.
+- An old file is removed only once its replacement is durable. Log segments are removed in order,
+  the oldest first.
 """

@@ -1,10 +1,15 @@
-"""``extent.record``: how far the data in the folder has reached, so that a start notices if the newest data is gone.
+"""``extent.record``: lets a starting node detect that its newest data has disappeared.
 
-Checksums cannot show that: without its newest segment, or with zeros in place of its last records, a log is only a shorter log.
+The file records how much data the folder held at some moment: the term and vote, the length of the
+log, and the newest snapshot. Checksums cannot detect a loss at the end. If the newest segment is
+deleted, or the last records are overwritten with zeros, the rest still looks like a valid, shorter
+log.
 
-The record is written when the folder is opened or closed, when it gets a cluster, and when the log begins a new segment. It is
-always written *after* the data that it describes is on disk, and each of its numbers is a lower bound. So an outdated record
-detects less, but never raises a false alarm. It is outdated after a crash, and after minicloud 0.2 has run on the folder.
+The file is written when the folder is opened or closed, when the node joins a cluster, and when the
+log begins a new segment. It is always written *after* the data that it describes is on disk, so
+each of its numbers is a lower bound. An outdated file may therefore miss a loss, but never raises a
+false alarm. The file is outdated after a crash, and after minicloud 0.2, which does not update it,
+has run on the folder.
 """
 
 from __future__ import annotations
@@ -25,7 +30,7 @@ EXTENT_RECORD = "extent"
 
 
 class Extent(Struct, frozen=True):
-    """What was on disk at one moment."""
+    """The content of ``extent.record``: how much data was on disk at one moment."""
 
     cluster_id: str
     term: int
@@ -33,16 +38,20 @@ class Extent(Struct, frozen=True):
     segment: int
     """Number of the newest log segment."""
     segment_bytes: int
-    """How much of that segment was synced. A mark at its end is not counted: no entry is lost with it."""
+    """How many bytes of that segment were synced. This excludes the empty record that a clean
+    shutdown appends, because that record holds no entries and losing it is harmless.
+    """
     snapshot_index: int
-    """Of the newest snapshot; 0 without one."""
+    """Index of the last entry that the newest snapshot covers, or 0 if there is no snapshot."""
     snapshot_term: int
 
 
 def check_extent(
     files: Files, identity: Identity, hard_state: HardState, snapshot: SnapshotMeta | None, log: LogContent
 ) -> Extent | None:
-    """Check that the folder holds at least what its record says. Return the record, or None if the folder has none yet.
+    """Check that the folder still holds all the data that ``extent.record`` describes.
+
+    Return the recorded Extent, or None if the folder has no such file yet.
 
     Raises:
         Damaged: data that was on disk is gone, or a file was replaced by an older one.
@@ -57,7 +66,7 @@ def check_extent(
     if newest.number == extent.segment and newest.size < extent.segment_bytes:
         raise Damaged(name, newest.size, f"its records end here, but {extent.segment_bytes} bytes were written")
     index = extent.snapshot_index
-    # Nothing is lost with a snapshot whose entries are all still in the log.
+    # A missing snapshot is not a loss if the log still holds all the entries that it covered.
     if index > (0 if snapshot is None else snapshot.index) and not log.holds(index, extent.snapshot_term):
         raise Damaged(files.describe(SNAPSHOT_FOLDER), 0, f"the snapshot at index {index} is missing")
     if extent.cluster_id:
@@ -66,7 +75,11 @@ def check_extent(
 
 
 def _check_cluster(files: Files, extent: Extent, identity: Identity, hard_state: HardState, log: LogContent) -> None:
-    """Check the identity and the vote. A node may have left a cluster that stored nothing; it then begins again in term 0."""
+    """Check that the identity and the vote on disk are not older than ``extent`` says.
+
+    A node may leave a cluster that has stored no data, and then starts again in term 0. So the term
+    and vote are compared only if the node is still in the recorded cluster.
+    """
     if not identity.cluster_id and any(entry.kind is EntryKind.COMMAND for entry in log.entries):
         raise Damaged(
             files.describe(IDENTITY_FILE), 0, f"it is from before the node joined cluster {extent.cluster_id}"

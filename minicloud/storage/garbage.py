@@ -20,8 +20,9 @@ class Garbage:
     A failed removal is retried later, because Windows refuses to remove a file while a virus scanner or a backup tool reads it.
     After a restart, the node finds the remaining obsolete files again.
 
-    Set ``in_slices`` only for snapshots. It truncates large files step by step, and may remove files out of order.
-    Log segments must be removed whole and in order. Otherwise, the log would look damaged after a crash.
+    With ``in_slices``, large files are truncated step by step, and files may be removed out of
+    order. Set it only for snapshots. Log segments must be removed whole and in order, or the log
+    would look damaged after a crash.
     """
 
     def __init__(self, files: Files, *, in_slices: bool) -> None:
@@ -39,7 +40,10 @@ class Garbage:
         self._paths.append(path)
 
     def step(self) -> None:
-        """Remove one file, or a slice of one. Raises OSError if the folder cannot be synced."""
+        """Remove one file, or cut SLICE_BYTES off the end of a large file.
+
+        Raises OSError if the folder cannot be synced.
+        """
         if not self._paths:
             return
         if self._steps_to_wait:

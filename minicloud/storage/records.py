@@ -1,9 +1,10 @@
 """``<name>.record``: small facts that a node must remember across restarts, one in each file.
 
-minicloud 0.2 ignores these files, so a node can go back to that release. If that release rebuilds the folder, it leaves them in
-place. So each record names the instance id of its folder, and counts only for that instance.
+minicloud 0.2 ignores these files, so a node can be downgraded to that release. If 0.2 rebuilds the
+data folder, the folder gets a new instance id, but the old record files stay in place. Each record
+therefore stores the instance id of its folder, and is ignored if that id no longer matches.
 
-A record is a msgspec Struct. Unknown fields are ignored, so a later version may add some.
+A record is a msgspec Struct. Unknown fields are ignored, so a later version may add fields.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ class Segment:
 
     number: int
     size: int
-    """How many of its bytes are valid."""
+    """How many bytes of the segment are valid."""
     first_index: int
     """The log index at which the segment begins. It is lowered if a record replaces entries before that index."""
     last_index: int
@@ -102,7 +102,7 @@ class Segment:
 
     @property
     def path(self) -> str:
-        """Its path in the data folder."""
+        """The segment's path in the data folder."""
         return segment_path(self.number)
 
 
@@ -111,7 +111,7 @@ class SegmentContent:
     """The content of a segment, as read from disk."""
 
     payloads: list[memoryview] = Factory(list)
-    """The encoded entries of each record, in the order of the file; marks are left out."""
+    """The encoded entries of each record, in file order. Records without entries are omitted."""
     offsets: list[int] = Factory(list)
     """The offset of each of these records."""
     indexes: list[tuple[int, int]] = Factory(list)
@@ -192,7 +192,10 @@ def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
 
 
 def read_older_segment(files: Files, number: int, start: int, size: int) -> SegmentContent:
-    """Return the content of an older segment. It cannot be torn: its valid bytes were synced before the next segment was created.
+    """Return the content of a segment other than the newest.
+
+    Such a segment cannot be torn, because its valid bytes were synced before the next segment was
+    created.
 
     Args:
         files: the data folder.
