@@ -61,8 +61,10 @@ class LinkFactory:
     def listen(self, raft_addr: str, admit: Callable[[RemotePeer], RejectionReason | None]) -> Deferred[IListeningPort]:
         """Accept connections at this node's own address; fails with CannotListenError.
 
-        Args: raft_addr: ``host:port``. admit: accepts or rejects each peer that has proved that it
-        knows the cluster secret, see AcceptorHandshake.
+        Args:
+            raft_addr: ``host:port``.
+            admit: accepts or rejects each peer that has proved that it knows the cluster secret,
+                see AcceptorHandshake.
         """
 
         def begin(names: CertificateNames) -> AcceptorHandshake:
