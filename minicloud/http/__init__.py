@@ -4,14 +4,14 @@ Read the server in this order:
 
 - ``messages``: request and response types.
 - ``problems``: every kind of error response.
-- ``reader``: parses bytes into requests. ``header_cache`` saves it most of that work.
+- ``reader``: parses bytes into requests. ``header_cache`` avoids most of that parsing.
 - ``exchange``: takes a request through the application.
 - ``connection``: serves one client.
 - ``output``: writes to one client.
 - ``turns``: limits the time spent on HTTP in each turn (one iteration of the reactor's event loop).
 - ``server``: enforces memory limits and deadlines, and stops gracefully.
-- ``capacity``: limits the open connections, and chooses which one must give way.
-- ``slots``: limits the requests that last long.
+- ``capacity``: limits the open connections, and chooses which one to close for a new client.
+- ``slots``: limits the number of long-running requests.
 - ``counts``: counts finished requests for the metrics.
 - ``sockets``: polls the clients' sockets.
 - ``limits``: every limit, with its reason.

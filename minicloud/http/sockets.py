@@ -1,7 +1,8 @@
 """Polls all sockets of a port with our own epoll instance. The reactor watches only that instance.
 
-An event costs less here than in the reactor. And one poll returns about a thousand events at most, so the links to peers are served
-in every turn, however many clients are busy.
+This has two benefits. Dispatching an event costs less here than in the reactor. Also, one poll
+returns at most about a thousand events, so control soon returns to the reactor. The reactor can
+then serve the connections to other nodes in every iteration, however many clients are busy.
 """
 
 from __future__ import annotations
@@ -115,7 +116,7 @@ class Sockets:
                     _log.failure("a bug in minicloud")
 
     def _end_reading(self, socket: Any, done: ConnectionDone) -> None:
-        """Tell a socket that its client sends no more. It may still write."""
+        """Tell a socket that its client has stopped sending. We may still write to the socket."""
         self.removeReader(socket)
         socket.readConnectionLost(Failure(done))
 

@@ -1,4 +1,4 @@
-"""Frees a failed request at once, without the garbage collector.
+"""Frees the memory of a failed request at once, without waiting for the garbage collector.
 
 If a coroutine awaits a Deferred that fails or is cancelled, the traceback gets a frame of Twisted's that refers to the error. That
 reference cycle keeps all frames of the traceback, with the request's body and whatever was parsed from it. The garbage collector counts
@@ -11,7 +11,10 @@ from twisted.python.failure import Failure
 
 
 def drop_traceback(failure: Failure) -> None:
-    """Call this for an expected error once it is handled. The traceback of an unexpected one is needed for the log."""
+    """Remove the tracebacks from an expected error, after the error has been handled.
+
+    Do not call this for an unexpected error, because the log needs its traceback.
+    """
     failure.tb = None
     error = failure.value
     while error is not None:
