@@ -132,6 +132,17 @@ def test_a_pipeline_sees_a_typo_and_a_new_machine_starts_with_what_has_worked(
     assert first.starts()[-1] == new.starts()[-1] == {"HOST": "db2"}
 
 
+@posix
+def test_a_new_machine_names_the_revision_of_a_delete_that_has_failed(kv: Client, start: Start) -> None:
+    needs_host = ("sh", "-c", 'test "$APP_HOST" && exec "$@"', "sh")
+    kv.put("shop/other", "1")
+    first = passed(start("first", *WATCHED, "--service", "shop", parent=needs_host))
+    deleted = kv.delete("shop/host").revision
+    first.wait_for_message("has passed")
+    new = start("new", *WATCHED, "--service", "shop", parent=needs_host)
+    new.wait_for_message(f"because revision {deleted} has failed on another instance")
+
+
 def test_a_process_that_ends_after_it_has_passed_leaves_a_report_and_a_stopped_record(kv: Client, start: Start) -> None:
     assert passed(start("one", *HARDLY_WATCHED, *ROLLING)).quit(7) == 7
     report, record = kv.list(f"{LOCK}/")

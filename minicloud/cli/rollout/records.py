@@ -93,7 +93,9 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     """True if the newest settings have failed their trial here, are invalid, or run in a process
     that is unhealthy. It is already true while the rollback is in its own trial."""
     reason: str = ""
-    """Why the settings have failed, or why the instance is down or has stopped."""
+    """Why the settings have failed, or why the instance waits, is down or has stopped."""
+    has_ended: bool = False
+    """True in the last record of a ``cloudctl`` that exits. The state is then stopped or down."""
     newest_id: str = ""
     """The ``PrefixState.id`` of the newest settings."""
     passed_id: str = ""

@@ -57,6 +57,12 @@ def test_the_table_leads_to_the_typo(records: Records, cloudctl: Cloudctl) -> No
     assert done.err.startswith("shop: the newest settings have failed on 1 instance. Correct or undo the change.")
 
 
+def test_a_failure_beside_a_success_is_not_blamed_on_the_change(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "failed", **FAILED)
+    records.now("web2", "current")
+    assert "They have passed on 1. Look at the log of a failed instance" in cloudctl("rollout", "shop").err
+
+
 def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
     records.now("web1", "failed", **FAILED)
     records.now("web2", "dancing")
