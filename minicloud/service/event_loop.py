@@ -1,4 +1,8 @@
-"""Makes a turn of the epoll reactor (Linux) cheaper. A lone write takes two turns on the leader, and one on each follower.
+"""Makes each *turn* of the epoll reactor (Linux) cheaper. A turn is one iteration of the event
+loop.
+
+This lowers the latency of writes: a single write takes two turns on the leader, and one turn on
+each follower.
 
 We avoid two costs. Twisted sets up a log context for each socket event, although our log does not
 show it. And Twisted puts even a call without a delay into its heap of timers, which it sorts in
@@ -21,7 +25,10 @@ _log = Logger()
 
 
 class _Soon:
-    """A call at the end of a turn. It has the two methods of IDelayedCall that the driver uses."""
+    """A call that is scheduled for the end of a turn.
+
+    It implements only the two methods of IDelayedCall that the node's Raft driver uses.
+    """
 
     __slots__ = ("function",)
 
@@ -39,7 +46,8 @@ def shorten_turns(reactor: Any) -> None:
     """Replace the polling of an epoll reactor, and give it a method ``callSoon``. Other reactors stay as they are.
 
     ``callSoon(function)`` is like ``callLater(0, function)``: the function runs after the events of
-    the current poll. If no poll is being handled, it runs after the events of the next one.
+    the current poll. If ``callSoon`` is called outside of a poll, the function runs after the
+    events of the next poll.
     """
     if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, name) for name in _PRIVATE_NAMES):
         return

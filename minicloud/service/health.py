@@ -51,7 +51,9 @@ def _status(url: str) -> int:
     # The environment of a container may name a proxy, but a proxy cannot reach the container's loopback address.
     handlers: list[urllib.request.BaseHandler] = [urllib.request.ProxyHandler({})]
     if urlsplit(url).hostname in _OWN_HOSTS:
-        # The certificate is for the name that clients use. The request has no secret, and does not leave the machine.
+        # Skip verification: the certificate names the host that clients use, not the loopback
+        # address. That is safe, because the request contains no secret and does not leave the
+        # machine.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

@@ -1,13 +1,13 @@
 """The process of a node: moving to the background, and signals.
 
-With ``twistd`` but without ``-n``, the node starts in the foreground, and moves to the background
-once it runs.
+If ``twistd`` is run without ``-n``, the node starts in the foreground, and moves to the background
+once it is running.
 
-We do that ourselves because twistd would daemonize first, so errors at startup would not reach the
-terminal.
+We do the daemonizing ourselves. twistd would daemonize before it starts the node, so errors at
+startup would not reach the terminal.
 
-The first SIGINT or SIGTERM stops a node gracefully, a second one ends it at once. SIGHUP and
-SIGUSR1 reopen its log file.
+The first SIGINT or SIGTERM stops a node gracefully, and a second signal ends it at once. SIGHUP and
+SIGUSR1 make the node reopen its log file.
 """
 
 from __future__ import annotations

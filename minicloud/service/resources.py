@@ -1,4 +1,4 @@
-"""What this process may use, and what it uses: files, memory, disk space, and the reactor's time.
+"""Finds the limits of this process, and measures its use of files, memory, disk space and time.
 
 ``allowance`` limits the number of connections, so that storage and peers never run out of file descriptors.
 ``memory_limit`` finds out how much memory this process may use.
@@ -127,7 +127,8 @@ def _cgroup_limits(root: Path) -> Iterator[int]:
     for mounted_group, mount_point, kind in mounts:
         if kind not in groups:
             continue
-        # A container often sees only its own group, mounted as if it were the top.
+        # A container often sees only its own cgroup, mounted as if it were the root of the
+        # hierarchy.
         own = PurePosixPath(groups[kind])
         top = _unescaped(mounted_group)
         below = own.relative_to(top) if own.is_relative_to(top) and ".." not in own.parts else PurePosixPath()
@@ -138,7 +139,7 @@ def _cgroup_limits(root: Path) -> Iterator[int]:
 def _limits_in(folder: Path, kind: str) -> Iterator[int]:
     for name in _CGROUP_FILES[kind]:
         yield from map(int, re.findall(r"\A[0-9]{1,20}$", _read(folder / name)))
-    # Version 1 also tells the limit of ancestors that a container cannot see.
+    # In cgroups v1, this field also reflects the limits of ancestors that a container cannot see.
     yield from map(int, re.findall(r"^hierarchical_memory_limit ([0-9]{1,20})$", _read(folder / "memory.stat"), re.M))
 
 
@@ -236,7 +237,10 @@ class _Measurement:
 
 
 class ResourceMeter:
-    """Measures on demand. ``now`` returns a monotonic time in seconds."""
+    """Measures the node's memory and disk use on demand.
+
+    ``now`` returns a monotonic time in seconds.
+    """
 
     def __init__(self, data_dir: Path, now: Callable[[], float]) -> None:
         self._data_dir = data_dir
@@ -246,7 +250,10 @@ class ResourceMeter:
         self._set_aside: list[str] = []
 
     def describe(self, status: RaftStatusDocument) -> None:
-        """Fill in a recent measurement. What cannot be measured, for example for lack of file descriptors, is None."""
+        """Fill in the memory and disk fields of ``status`` from a recent measurement.
+
+        A field is None if it could not be measured, for example for lack of file descriptors.
+        """
         if self._measured_s is None or self._now() >= self._measured_s + FRESH_S:
             self._measured_s = self._now()
             self._last = self._measure()
