@@ -1,11 +1,12 @@
-"""Decides what trouble with the disk does to the node: it pauses, halts or exits.
+"""Decides how the node reacts to a disk problem: it pauses, halts or exits.
 
-In each case, the node acknowledges nothing more while the trouble lasts.
+In each case, the node acknowledges no more writes while the problem lasts. A *drain* is one run of
+the driver's loop that saves, sends and applies entries, see :mod:`minicloud.node.driver`.
 
 =============================  ==================  ===============================================
 trouble                        the node            why
 =============================  ==================  ===============================================
-the disk is full, or the       pauses and retries  nothing was changed, and the trouble may pass
+the disk is full, or the       pauses and retries  nothing was changed, and the problem may end
 files are unreachable
 a file is gone or replaced     halts for good      a restart would lack the file, so the node's
                                                    memory may be the last copy of the data
@@ -37,14 +38,14 @@ _log = Logger()
 
 
 class DiskUser(Protocol):
-    """What :class:`DiskTrouble` needs of the driver. See ``Driver`` for the methods."""
+    """The methods of ``Driver`` that :class:`DiskTrouble` calls."""
 
     is_running: bool
     storage: Storage
     conditions: Conditions
 
     def pause(self, *, is_folder_unreachable: bool) -> None:
-        """Stop draining, and step down if leading."""
+        """Stop saving, sending and applying entries, and step down if this node leads."""
 
     def halt_for_lost_data(self, problem: str) -> None:
         """Stop using the disk for good."""
@@ -63,7 +64,9 @@ class DiskTrouble:
         guard: Callable[[Callable[[], None]], None],
         drain: Callable[[], None],
     ) -> None:
-        """``drain`` repeats the work that failed. It calls :meth:`pause` if that fails again."""
+        """``drain`` repeats the work that failed. If the work fails again, ``drain`` calls
+        :meth:`pause`.
+        """
         self._driver = driver
         self._conditions = driver.conditions
         self._reactor = reactor
@@ -128,7 +131,7 @@ class DiskTrouble:
                 self._guard(partial(self.pause, error))
 
     def halt_if_caused_by_lost_data(self, error: Exception) -> bool:
-        """Halt the node if a lost file explains ``error``, and return whether one does.
+        """Halt the node if ``error`` is explained by a lost file. Return whether that is the case.
 
         If so, the process must not exit, because its memory may be the last copy of the data.
         """

@@ -3,9 +3,9 @@
 A follower that lags, or that is receiving a snapshot, needs the entries after its position. If the
 leader drops them, the follower needs another snapshot, and under constant load it never catches up.
 
-The entries before a Forget may contain forgotten values. The disk is always cleared of them, see
-``SnapshotTaker``. In memory, they stay only while a follower is catching up on them, and for at most
-MAX_FORGET_DELAY_S.
+A Forget is a command that erases old values for good. The log entries before a Forget may still
+contain those values. ``SnapshotTaker`` always removes these entries from the disk. In memory, they
+stay only while a follower needs them to catch up, and for at most MAX_FORGET_DELAY_S.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""
 
 MAX_FORGET_DELAY_S = 180.0
-"""How long after a Forget a follower may still get the entries or a snapshot from before it. The
-manual promises that each node clears its files within five minutes. That leaves the follower two
-minutes to apply the Forget and to take a snapshot of its own."""
+"""For this long after a Forget, a follower may still be sent entries or a snapshot from before the
+Forget. The manual promises that each node clears its files within five minutes. This limit leaves
+the follower two minutes to apply the Forget and to take a snapshot of its own.
+"""
 
 STALLED_S = 10.0
 """A follower that has not responded for this long is no longer catching up. This is much longer than
@@ -59,7 +60,10 @@ class LogRetention:
     # After a snapshot
 
     def compact_through(self, index: int) -> int:
-        """Return how far to compact the log after a snapshot at ``index`` that the log's growth made due."""
+        """Return how far to compact the log after a regular snapshot at ``index``.
+
+        A regular snapshot is one that was taken because the log had grown.
+        """
         raft = self._raft
         positions = [_position(progress) for node_id, progress in raft.progress.items() if raft.is_active(node_id)]
         return self._keeping(positions, index, KEPT_INTERVALS * self._entries_since_snapshot(index))
@@ -67,9 +71,10 @@ class LogRetention:
     def compact_early_through(self, index: int, interval_bytes: float) -> int:
         """Return how far to compact the log after a snapshot at ``index`` that was taken early.
 
-        Repeated Forgets cause a snapshot every few seconds, so the distance from the previous
-        snapshot would be far too small a limit. Use the usual interval instead: a snapshot is
-        normally due after ``interval_bytes`` of log, or after ``snapshot_entries``.
+        Repeated Forgets cause a snapshot every few seconds. If we counted the kept entries in
+        multiples of that short distance, a lagging follower would get far too few. So we count them
+        in regular intervals: a snapshot is normally due after ``interval_bytes`` of log, or after
+        ``snapshot_entries`` entries.
         """
         max_count = self._count_within(index, KEPT_INTERVALS * interval_bytes)
         if self._settings.snapshot_entries is not None:
@@ -78,7 +83,11 @@ class LogRetention:
         return self._keeping(self._catch_up_positions(), index, max_count)
 
     def _keeping(self, positions: list[int], index: int, max_count: int) -> int:
-        """Return how far to compact, keeping the trailing entries and up to ``max_count`` for followers."""
+        """Return the index up to which the log can be compacted.
+
+        The log keeps ``snapshot_trailing_entries`` entries before ``index``. If followers at
+        ``positions`` need more than that, it keeps up to ``max_count`` entries.
+        """
         settings = self._settings
         fitting = self._count_within(index, MAX_TRAILING_BYTES * settings.memory.scale)
         trailing = min(settings.snapshot_trailing_entries, fitting)
@@ -115,13 +124,16 @@ class LogRetention:
             self._recent_forgets.append(_SeenForget(index, self._now()))
 
     def forget_covered(self, index: int) -> None:
-        """Record that the newest snapshot covers the Forget at ``index``, and drop what may go."""
+        """Record that the newest snapshot covers the Forget at ``index``, and compact the log."""
         self.forget_applied(index)
         self._covered_index = max(self._covered_index, index)
         self.drop_forgotten()
 
     def drop_forgotten(self) -> None:
-        """Drop the entries from before a Forget that no follower needs, or that are overdue."""
+        """Drop the entries from before a Forget once no follower needs them.
+
+        After MAX_FORGET_DELAY_S, drop them even if a follower still needs them.
+        """
         if not self._recent_forgets and not self._overdue_index:
             return
         raft = self._raft
@@ -131,7 +143,8 @@ class LogRetention:
         overdue_index = min(self._overdue_index, self._covered_index)
         for node_id, progress in raft.progress.items():
             if progress.mode is Mode.SNAPSHOT and progress.snapshot_index < overdue_index:
-                # The old snapshot's file is removed only when its transfer ends.
+                # Abort this transfer. The old snapshot may hold forgotten values, and its file
+                # cannot be removed while it is being sent.
                 self._tell(raft.snapshot_failed, node_id)
         if raft.log.base_index < self._covered_index:
             # A follower whose position is already compacted will get the newest snapshot instead.

@@ -1,7 +1,11 @@
 """Membership changes and leadership transfers (thesis, chapters 3 and 4).
 
-This module also records the new addresses of members that have moved. It tells them apart from
-clones, which run at the same time as the original.
+This module also records the new addresses of members that have moved. It must tell a moved member
+from a *clone*: a second node that was started from a copy of the member's data folder, and runs at
+the same time as the original.
+
+Each data folder has a random *instance id*. The configuration lists it for each member, so the
+leader notices when a member comes back with a different folder.
 """
 
 from __future__ import annotations
@@ -44,7 +48,8 @@ Without this wait, if two nodes asked to join at the same moment, one would be r
 
 
 JoinLimit: TypeAlias = Literal["", "move", "replace"]
-"""Restricts a join request that a node sends by itself, so that the request cannot undo a removal.
+"""Restricts a join request that a node sends automatically, so that the request cannot add a node
+back that an operator has removed.
 
 ``move``: only record new addresses, and only if that data folder is a member.
 ``replace``: only give a member a new data folder."""
@@ -127,8 +132,8 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # Never take over a node from another cluster. Our cluster may have been founded by mistake during an
-            # outage, and the other one may hold the real data.
+            # Never take over a node from another cluster. Our cluster may have been created by
+            # mistake during an outage, and the other one may hold the real data.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."
@@ -152,7 +157,7 @@ class Membership:
             _warn_of_change(before, after)
 
     def _check_restriction(self, configuration: Configuration, request: JoinRequest) -> None:
-        """Reject a request that would have to do more than its ``only`` allows."""
+        """Reject a request that would need a larger change than ``request.only`` allows."""
         if request.only and configuration.get(request.node_id) is None:
             raise ChangeRejected(
                 f"{request.node_id} was removed from the cluster. To add it again: "
@@ -197,18 +202,23 @@ class Membership:
     def _with_new_data(self, old: Configuration, present: Member, wanted: Member) -> Configuration:
         """Return the configuration in which a member starts again as a learner, with a new data folder.
 
-        Removing and adding the member is a single change. With two changes, a crash in between
-        could leave the cluster without the member, and with no record of whether it may vote.
+        Removing the member and adding it again is done in a single change. With two changes, a
+        crash in between could leave the cluster without the member, and with no record of whether
+        the member may vote.
         """
         if self._is_running(present) is not False:
-            raise ChangePending  # it has come back while this change waited for another
+            raise ChangePending  # the old instance came back while we waited for an earlier change
         if wanted.raft_addr != present.raft_addr:
             _check_address(old, wanted)
         instance_id = wanted.instance_id or self._wrong_instances[wanted.node_id]
         return self._removal(old, wanted.node_id, force=False).with_member(evolve(wanted, instance_id=instance_id))
 
     def _is_running(self, member: Member) -> bool | None:
-        """Return whether the member's data folder is in use: it has a link, or has just responded. None if that is not known yet."""
+        """Return whether a node is running with the member's configured data folder.
+
+        That is the case if it has a link to us, or has responded recently. Returns None if this is
+        not known yet.
+        """
         return self._driver.links.process_of(member) is not None or self._raft.is_healthy(member.node_id)
 
     async def _until_silent(self, member: Member, until_s: float) -> None:
@@ -219,11 +229,12 @@ class Membership:
 
         A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
 
-        A link may stay open after its process has died. So ``id_in_use`` is set only if the old
-        instance has answered since the new instance first asked to join.
+        A link may stay open after its process has died, so an open link does not prove that the old
+        instance runs. The error therefore has ``id_in_use`` set only if the old instance has
+        answered since the new instance first asked to join.
         """
         network = self._driver.network
-        assert network is not None, "it leads"
+        assert network is not None, "a leader always has a network"
         has_outlived = partial(network.has_outlived, member.node_id, member.instance_id)
         has_outlived()
         while (present := self._raft.log.configuration.get(member.node_id)) and self._is_new_data(present, member):
@@ -412,7 +423,7 @@ class Membership:
         if member.instance_id not in ("", self._instances.get(member.node_id)):
             return FIRST_FORMAT  # we have not heard from the configured instance, so assume the oldest format
         if self._driver.links.process_of(member) is None:
-            return FIRST_FORMAT  # it may have been stopped to go back to an older version
+            return FIRST_FORMAT  # the member may be down because it is being downgraded
         return self._formats.get(member.node_id, FIRST_FORMAT)
 
     # Leadership transfers
@@ -450,7 +461,10 @@ class Membership:
 
 
 def _warn_of_change(old: Member, new: Member) -> None:
-    """Log a member's new data folder or addresses. Either may mean that another machine has its id by mistake."""
+    """Log a warning if a member has a new data folder or new addresses.
+
+    Either change may mean that another machine was given the member's id by mistake.
+    """
     names: dict[str, Any] = {"peer": new.node_id, "old": old.raft_addr, "new": new.raft_addr}
     has_new_data = old.instance_id not in ("", new.instance_id)
     if has_new_data and old.raft_addr == new.raft_addr:
@@ -488,8 +502,9 @@ def _shielded(work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
 class Moves:
     """Detects members that have moved to new addresses, which the configuration should then list.
 
-    A peer names its addresses in the handshake, but it counts as moved only once we have reached it
-    there. We dial its listed address first, so a clone cannot take the place of a running member.
+    A peer states its addresses in the handshake, but counts as moved only once we have reached it
+    at the new address. We dial the address in the configuration first, so a clone cannot take the
+    place of a member that still runs there.
     """
 
     def __init__(self, node_id: str, driver: Driver, own_addresses: Callable[[], tuple[str, str] | None]) -> None:
@@ -507,7 +522,7 @@ class Moves:
             self._driver.links.peer_found(node_id)
 
     def next_move(self) -> Member | None:
-        """Return a member with its new addresses; None if there are none to record."""
+        """Return a member that has moved, with its new addresses filled in, or None."""
         raft = self._driver.raft
         for node_id in list(self._unchecked):
             member = raft.configuration.get(node_id)
@@ -529,7 +544,10 @@ class Moves:
         return process.addresses if process is not None and process.reached_at else None
 
     def notice(self, request: JoinRequest) -> None:
-        """If a member has no link, look for it at the address in its join request, too. See MemberLinks.peer_moved."""
+        """Also dial a member at the address in its join request, if we have no link to that member.
+
+        See MemberLinks.peer_moved.
+        """
         driver = self._driver
         member = driver.raft.configuration.get(request.node_id)
         if member is None or not request.instance_id or member.instance_id not in ("", request.instance_id):
@@ -541,7 +559,8 @@ class Moves:
     def check(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
         """Raise ChangeRejected if the request comes from a clone, or its address is taken.
 
-        Also raise it for a move to an address at which the leader has not reached the member yet.
+        Also raise ChangeRejected for a move to an address at which the leader has not reached the
+        member yet.
         """
         process = self._driver.links.process_of(present)
         named = None if process is None else process.addresses

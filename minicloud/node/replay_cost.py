@@ -3,11 +3,11 @@
 The cost of a replay is counted in bytes of log. An entry that changes many keys, such as a part of
 an import or the deletion of a prefix, costs more than its size: each key counts like an entry.
 
-A busy node lets that cost grow to a sizeable fraction of its store, because snapshots slow down its
-writes. When the writes end, the long log could stay for months, and be replayed at each start. So a
-node takes a snapshot once a *burst* of writes is over. Each burst is measured separately, so a
-trickle of writes never causes such a snapshot, however long it lasts and however large its values
-are.
+A busy node lets that cost grow to a sizeable fraction of its store's size, because snapshots slow
+down its writes. When the writes end, the long log could stay for months, and be replayed at each
+start. So a node takes a snapshot once a *burst*, a period of heavy writing, is over. Each burst is
+measured separately. A slow trickle of writes therefore never causes such a snapshot, however long
+the trickle lasts and however large its values are.
 
 An example, with a store of 320 MiB:
 
@@ -38,7 +38,7 @@ long import are shorter."""
 
 
 class ReplayCost:
-    """Follows the entries that a node applies, also those that it replays at its start."""
+    """Tracks the replay cost of the entries that a node applies, including those at its start."""
 
     def __init__(self, log: RaftLog, applied_index: int, now: float) -> None:
         self._log = log
@@ -64,7 +64,7 @@ class ReplayCost:
         self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
 
     def cover(self, applied_index: int) -> None:
-        """Record that a snapshot covers all applied entries: we began one, or received one."""
+        """Record that this node has begun or received a snapshot that covers all applied entries."""
         self._covered_extra_bytes = self._extra_bytes
         self._sampled_extra_bytes = self._extra_bytes
         self._sampled_index = applied_index
@@ -89,7 +89,7 @@ class ReplayCost:
         return now >= self._busy_at + QUIET_S
 
     def end_burst(self) -> int:
-        """Return the cost of the burst that is over, and count the next one from zero."""
+        """Return the cost of the burst that has just ended, and reset the count for the next burst."""
         burst_bytes = self._burst_bytes
         self._burst_bytes = 0
         return burst_bytes

@@ -57,10 +57,11 @@ class _OutgoingTransfer:
     sent_offset: int = 0
     """Where the next chunk begins."""
     window: int = 0
-    """How many chunks may be in flight. The window grows by one for each chunk that the follower
-    stores, so that no drain has to read many chunks at once."""
+    """How many chunks may be in flight. The window starts small, and grows by one for each chunk
+    that the follower stores. That way, the leader never has to read many chunks from disk at once.
+    """
     is_retry_due: bool = True
-    """Whether to send the chunk at ``offset``, whatever is in flight."""
+    """Whether to send the chunk at ``offset`` again, even if chunks are in flight."""
 
     @property
     def is_due(self) -> bool:
@@ -87,7 +88,8 @@ class _OutgoingTransfer:
 class SnapshotSender:
     """The snapshot transfers of this leader, with a window of chunks in flight for each follower.
 
-    A follower ignores a chunk that does not continue what it has. So after a loss, all chunks from there on are sent again.
+    A follower ignores a chunk unless it begins exactly where the data received so far ends. So if a
+    chunk is lost, that chunk and all later ones are sent again.
     """
 
     def __init__(self, gate: Gate, storage: Storage, now: Callable[[], float]) -> None:
@@ -282,7 +284,8 @@ class SnapshotReceiver:
             transfer.restored.add(payload)
         if incoming.is_complete and transfer.store is None:
             transfer.store = transfer.restored.finish(incoming.meta.index)
-            # Tell consensus about the complete snapshot in the next reactor turn: it accepts no input during a Ready.
+            # Tell consensus about the complete snapshot in the next reactor turn: we are called
+            # while the driver carries out a Ready, and consensus accepts no input then.
             self._announcement = self._reactor.callLater(0, self._guard, self._announce)
         return incoming.received_bytes
 

@@ -1,1 +1,1 @@
-"""Whether a write fits: the limits of the store, the history and the disks."""
+"""Decides whether there is space for a write in the store, in the history and on the disks."""

@@ -1,12 +1,15 @@
-"""Keeps one application from taking all of the *capacity* for leases, for the waiters of locks, or for remembered outcomes.
+"""Keeps one application from using up a resource that all applications share.
+
+The resources are leases, places in the queues of locks, and remembered outcomes. Each has a fixed
+*capacity*. Applications are told apart by their access tokens.
 
 Once 90 % of a capacity is used, a token gets more only while it holds less than what is still free.
-So a token that has filled the 90 % gets nothing more, other tokens can continue, and none of them
-can take all that is left. The administrator is not limited. The leader checks this before it
-proposes.
+So a token that has filled the 90 % gets nothing more. Other tokens can continue, but none of them
+can take all that is left. The administrator is not limited. The leader checks this rule before it
+proposes a command.
 
-An example, with a capacity of 1,000 leases. One token leaks them, and is stopped at 900. A second token can still take 50: it then holds
-as many as are free. A third can take 25.
+An example, with a capacity of 1,000 leases. One token leaks leases, and is stopped at 900. A second
+token can still take 50, because it then holds as many as remain free. A third token can take 25.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
 
 
 class FairShare:
-    """Enforces the fair shares. Leases and waiters that are only proposed count, too."""
+    """Enforces the fair shares. Leases and waiters count as soon as they are proposed."""
 
     def __init__(self, store: Callable[[], Store], limits: StoreLimits) -> None:
         self._store = store
@@ -48,11 +51,15 @@ class FairShare:
         self._asked_waiters: Counter[int] = Counter()
 
     def admit(self, command: Command, on_outcome: OnOutcome) -> OnOutcome | ShareTaken:
-        """Return the callback with which to propose a command, or why it must not be proposed."""
+        """Check a command against its token's share.
+
+        Return ShareTaken if the command must not be proposed. Otherwise, return the callback to
+        propose it with, in place of ``on_outcome``.
+        """
         store = self._store()
         if isinstance(command, IdempotentRequest):
             if store.outcomes.get(command.id) is not None:
-                return on_outcome  # a retry takes nothing
+                return on_outcome  # a retry uses no additional capacity
             command = command.command
         if isinstance(command, GrantLease) and command.owner:
             return self._lease_refusal(store, command) or _counted(self._asked_leases, command.owner, on_outcome)
