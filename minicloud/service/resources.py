@@ -72,7 +72,9 @@ LAG_INTERVAL_S = 0.1
 
 @frozen
 class Allowance:
-    """How many connections are allowed."""
+    """How many connections this node may have open: from clients, and to forward requests to the
+    leader.
+    """
 
     clients: int
     forwards: int
