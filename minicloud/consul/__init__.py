@@ -1,7 +1,8 @@
 """Consul's KV and lock API under ``/v1/``, translated to the node's commands, reads and watches.
 
-``api`` connects the routes to the checks of ``web``. The routes are in ``keys``, ``sessions``, ``transactions`` and ``agent``.
-They have a Klein app of their own, so ``/openapi.json`` describes only the native routes.
+The module ``api`` connects these routes to the request checks of the ``web`` package. The routes
+are defined in the modules ``keys``, ``sessions``, ``transactions`` and ``agent``. They are
+registered with a separate Klein app, so ``/openapi.json`` describes only minicloud's own routes.
 """
 
 from minicloud.consul import agent, keys, sessions, transactions

@@ -27,7 +27,7 @@ class KeyEntry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
 
 
 def entry(node: Node, key: str, record: Record) -> KeyEntry:
-    """Return the entry of a key."""
+    """Convert a key and its record to Consul's format."""
     shown = KeyEntry(0, key, 0, record.value or None, record.create_revision, record.revision)
     if type(record) is ExtraRecord:
         extras = record.extras
@@ -58,12 +58,16 @@ def answer(value: Any, pretty: bool, header_lines: bytes = NO_STORE) -> Response
 
 
 def read_lines(node: Node, index: int, stale: bool) -> bytes:
-    """Return the header lines of a read. An index of 0 becomes 1, or clients would busy-loop."""
+    """Return the HTTP header lines for the response to a read.
+
+    An index of 0 is sent as 1. Clients send the index back in their next blocking query, and a
+    query with the index 0 returns immediately, so they would poll in a busy loop.
+    """
     return b"X-Consul-Index: %d\r\n%b" % (index or 1, leader_lines(node, stale))
 
 
 def leader_lines(node: Node, stale: bool) -> bytes:
-    """Return the header lines that say how current a read is."""
+    """Return the header lines that say whether a leader is known, and when it was last heard."""
     known = not stale or node.leader is not None
     contact_ms = (node.last_contact_ms or 0) if stale else 0
     return b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n%b" % (
@@ -77,5 +81,5 @@ class Empty(Response):
     """A response without a body, and therefore without a Content-Type."""
 
     def body_lines(self, request: object) -> bytes:
-        """Return the header line with the length."""
+        """Return only the ``Content-Length`` header line."""
         return b"Content-Length: 0\r\n"

@@ -1,9 +1,12 @@
 """Handles a request whose path contains ``//``, ``/./`` or ``/../``.
 
-Consul redirects every such request to the *cleaned* path, without these segments. So a tool that
-carelessly joins ``app/`` and ``/port`` still works with Consul. In minicloud, ``app//port`` can be
-a real key, so the path is taken literally if that key exists. If it does not exist, the tool must
-neither continue without its settings, nor believe that it has changed them:
+Consul redirects every such request to the *cleaned* path, in which these segments are resolved. So
+a tool that carelessly joins ``app/`` and ``/port`` still works with Consul. In minicloud,
+``app//port`` can be a real key, so the path is taken literally if that key exists.
+
+If the literal key does not exist, the tool probably means ``app/port``. A plain 404 would make the
+tool run without its settings, and a successful delete would make it believe that it has removed a
+key that is still there. So such requests are handled as follows:
 
 ===================================== ============================================================
 request                               if the literal path matches no key
