@@ -1,7 +1,8 @@
 """Encodes and decodes the JSON that members send to each other and store in their logs and snapshots.
 
-Each line is parsed once, directly into a typed struct. Some structs are *mirrors*: they have the same fields as a class that
-the node uses, such as ``AppendEntriesLine`` for ``AppendEntries``. An invalid line raises a WireError.
+A *line* is one JSON value, such as a message or a record. Each line is parsed once, directly into a
+typed struct. Some structs are *mirrors*: they have the same fields as a class that the node uses,
+such as ``AppendEntriesLine`` for ``AppendEntries``. An invalid line raises a WireError.
 
 The leader encodes its entries once: the same bytes are stored in its log, sent to the followers, and stored in their logs.
 
