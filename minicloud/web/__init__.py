@@ -1,9 +1,10 @@
 """The HTTP interface to keys and to the cluster.
 
-``routes`` contains the routes, one module for each subject. ``routing`` registers them with Klein. ``site`` checks each request,
-then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings,
-``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes,
-with the help of ``field_docs``.
+The package ``routes`` contains the routes, one module for each subject. The module ``routing``
+registers them with Klein. ``site`` checks each request, and then lets Klein run the route's
+function. ``access`` checks tokens and hosts, ``options`` parses query strings, and ``problems``
+turns errors of the node and the store into HTTP errors. ``openapi`` describes all routes, with the
+help of ``field_docs``.
 
 The routes reach the store through ``reading`` and ``proposing``. They use ``idempotency`` to
 recognise retries, and ``moments`` to read the history. The sub-packages hold more code that several

@@ -1,4 +1,7 @@
-"""The Site with all routes. Importing a module of ``routes`` adds its routes to the Klein app."""
+"""Exports ``Site``, the HTTP application, with all of its routes registered.
+
+Importing a module of the package ``routes`` adds that module's routes to the Klein app.
+"""
 
 from __future__ import annotations
 

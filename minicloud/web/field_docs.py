@@ -1,7 +1,7 @@
 """Reads the docstrings below the fields of a struct, for ``/openapi.json``.
 
-Python drops these strings when it compiles a module, so they cost nothing until somebody asks for
-the description. They are then read from the source.
+Python discards the docstrings of fields when it compiles a module. So they are read from the source
+file, and only when a client requests the API description.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from itertools import pairwise
 from msgspec import Struct
 
 _CLASS = re.compile(r"\nclass (?P<name>\w+).*:(?:\n+ .*)+")
-"""The first line of a class, and the indented lines that follow."""
+"""Matches a class definition: its first line, and the indented lines that follow."""
 
 
 def field_docs(struct: type[Struct]) -> dict[str, str]:
@@ -36,9 +36,10 @@ def _own_docs(struct: type[Struct]) -> Iterator[tuple[str, str]]:
 
 
 def _statements(struct: type[Struct]) -> list[ast.stmt]:
-    """Return the body of a module's class, or nothing if its source is not installed.
+    """Return the statements in the body of a class, or an empty list if there is no source file.
 
-    ``inspect.getsource(struct)`` would parse the whole module for each class, and stall the node.
+    The class is found with a regular expression. ``inspect.getsource(struct)`` would parse the
+    whole module once for each class, which would stall the node.
     """
     try:
         source = inspect.getsource(sys.modules[struct.__module__])

@@ -1,4 +1,9 @@
-"""The header ``Idempotency-Key``: a write that a client repeats is applied only once."""
+"""The header ``Idempotency-Key``: a write that a client repeats is applied only once.
+
+The store remembers the outcome of each such write under its idempotency key, together with a
+*fingerprint*: a hash of what the write asked for. If the key arrives again with the same
+fingerprint, the store repeats the outcome. If the fingerprint differs, the outcome is KeyReused.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ IDEMPOTENCY_KEY = Header(
 """Each route that calls ``propose`` declares this header."""
 
 _new_fingerprint = blake2b(digest_size=16).copy
-"""Returns a new hash object. Copying an empty one is faster than constructing one."""
+"""Returns a new hash object. Copying an empty hash object is faster than constructing a new one."""
 
 _encode_command = msgspec.msgpack.Encoder().encode
 
@@ -49,7 +54,7 @@ def only_once(
 
 
 def was_applied(store: Store, command: RetryableCommand | RenewLease | IdempotentRequest) -> bool:
-    """Return whether the store has applied this result of :func:`only_once` before.
+    """Return whether the store has already applied a command that :func:`only_once` returned.
 
     If so, the request is a retry, and the store will only repeat the earlier outcome.
     """
@@ -72,7 +77,7 @@ class NumberedCommands:
     def has_key(self) -> bool:
         """Whether the request has an ``Idempotency-Key``.
 
-        Without one, the store remembers nothing.
+        Without an idempotency key, the store does not remember the request's outcomes.
         """
         return self._key is not None
 
@@ -84,12 +89,12 @@ class NumberedCommands:
         return fingerprint.digest()
 
     def wrap(self, command: RetryableCommand, number: int) -> RetryableCommand | IdempotentRequest:
-        """Return the command to propose. The store applies only the first command that it gets with this number.
+        """Return the command to propose as the request's command number ``number``.
 
-        With the number 0, the fingerprint covers only the request, so every attempt gets the
-        outcome of the first attempt. With any other number, the fingerprint also covers the
-        command. If another attempt has used that number for a different command, the outcome is
-        KeyReused.
+        The store applies only the first command that it gets with each number. With the number 0,
+        the fingerprint covers only the request, so every attempt gets the outcome of the first
+        attempt. With any other number, the fingerprint also covers the command. If another attempt
+        has used that number for a different command, the outcome is KeyReused.
         """
         if self._key is None:
             return command
@@ -107,7 +112,10 @@ class NumberedCommands:
         return locks.setdefault(_request_id(self._request, self._key, 0), DeferredLock())
 
     def earlier_outcome(self, store: Store, number: int) -> Outcome | None:
-        """Return the outcome of the command with this number; None if there was none. Raises Problem (422)."""
+        """Return the stored outcome of the request's command number ``number``, or None.
+
+        Raises Problem (422) if a different request has used the same idempotency key.
+        """
         if self._key is None:
             return None
         request_id = _request_id(self._request, self._key, number)
@@ -137,7 +145,8 @@ def _request_id(request: KvRequest, idempotency_key: bytes, number: int) -> str:
     text = idempotency_key.decode("latin-1")
     if not (0 < len(text) <= _MAX_KEY_BYTES and text.isascii() and text.isprintable()):
         raise Code.BAD_REQUEST("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
-    # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
+    # If a request proposes several commands, each command after the first gets its number as a
+    # suffix. A header cannot contain a newline, so the result cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
     # Each application has its own namespace of idempotency keys. Otherwise it could fetch another
     # application's outcome. The tab is a safe separator, because a client's key cannot contain one.

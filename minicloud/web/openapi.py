@@ -68,9 +68,9 @@ def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
 
 
 def _for_generators(part: Any) -> Any:
-    """Return a part of the document, adapted to generators of client code.
+    """Return a part of the OpenAPI document, adapted for tools that generate client code.
 
-    JSON Schema itself does not need these changes.
+    The document would be valid without these changes, but some generators need them.
     """
     if isinstance(part, list):
         return [_for_generators(each) for each in part]
@@ -78,16 +78,17 @@ def _for_generators(part: Any) -> Any:
         return part
     part = {name: _for_generators(each) for name, each in part.items()}
     if part.get("type") == "integer":
-        part["format"] = "int64"  # the default is 32 bits in Go and Java
+        part["format"] = "int64"  # Without a format, Go and Java clients use 32 bits.
     elif part.get("type") == "array" and "prefixItems" not in part:
         part.setdefault("items", {})
     elif "enum" in part and all(isinstance(each, str) for each in part["enum"]):
         part["type"] = "string"
     if isinstance(part.get("pattern"), str):
-        # Only Python needs this suffix, and Go cannot compile it.
+        # The suffix is needed only in Python, where ``$`` also matches before a final newline. Go's
+        # regex library cannot compile the suffix.
         part["pattern"] = part["pattern"].removesuffix(r"(?!\n)")
         if part.get("default") == "":
-            # The empty default means "not given", and may not match the pattern.
+            # An empty default means "not given". Remove it, because it might violate the pattern.
             del part["default"]
     return part
 
@@ -203,7 +204,10 @@ class Description:
         return responses
 
     def _implied(self, declared: Declaration) -> Iterator[Answer]:
-        """Yield the errors that a route can return without listing them in ``otherwise``."""
+        """Yield the errors that a route can return although its declaration does not list them.
+
+        These errors follow from the route's access level, method, options, headers and body.
+        """
         yield from _ALWAYS
         if declared.access in self._guarded:
             yield from (Code.UNAUTHORIZED, Code.FORBIDDEN, Code.NOT_CAUGHT_UP)
@@ -225,7 +229,8 @@ class Description:
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
         """Return OpenAPI's ``content`` map, with one entry per content type.
 
-        The order is that of the declaration, because generated clients use only the first type.
+        The entries keep the order of the route's declaration, because generated clients use only
+        the first content type.
         """
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
         content: dict[str, Any] = {}

@@ -69,9 +69,12 @@ def on_leader(
 ) -> Callable[[Site, _Request], Deferred[Response]]:
     """Decorate a route's coroutine so that a NotLeader error sends the whole request to the leader.
 
-    The leader then starts from the beginning. So once the coroutine has changed anything, it must
-    raise ``problem.amended(...)`` instead of NotLeader. PUT and DELETE of a key use ``propose``
-    instead of this decorator, because that is faster.
+    The leader then runs the coroutine from the beginning, which would repeat any change that has
+    been made already. So once the coroutine has changed anything, it must not raise NotLeader. It
+    must raise a Problem that says what was done instead (see ``Problem.amended``).
+
+    PUT and DELETE of a key use ``propose`` instead of this decorator, because ``propose`` is
+    faster.
     """
 
     @wraps(function)
@@ -83,13 +86,14 @@ def on_leader(
 
 
 async def catch_up_as_leader(site: Site, timeout_s: float) -> None:
-    """Wait until the store is current, for a write that must read the store first.
+    """Wait until the store has all committed writes. This is for a write that must read first.
 
     Raises NotLeader if another node is the leader.
     """
     if (leader := site.forwarder.other_leader()) is not None:
         raise NotLeader(leader)
-    # If this process was just paused, the request may be old and could take back newer writes.
+    # If this process was just paused, the request may be old: its client may have given up long
+    # ago. Carrying it out now could overwrite newer writes, so ``check_age`` raises in that case.
     site.node.check_age()
     await confirmed(site.node, timeout_s)
 

@@ -19,7 +19,9 @@ from minicloud.node.instruments import Operations
 from minicloud.web.events.rates import Rates
 
 MAX_FORWARDS = 512
-"""Limit on requests that are forwarded at the same time. More would only delay each other."""
+"""Limit on requests that are forwarded at the same time. Further requests would not raise the
+throughput, and would only slow down those in flight.
+"""
 
 
 @frozen
@@ -29,7 +31,9 @@ class WebSettings:
     advertise_addr: str
     """``host:port`` at which others reach this node over HTTP. Requests may use this host name in their ``Host`` header."""
     auth_token: str = ""
-    """Bearer token for writes and admin requests. If empty, they need none. See ``Site.use_secrets`` for a rotation."""
+    """The bearer token for writes and admin requests. If it is empty, these requests need no token.
+    ``Site.use_secrets`` replaces the token while the node is running.
+    """
     member_proof: str = ""
     """Secret that members send with forwarded requests, so that a leader at its connection limit still serves them. If empty, no
     request counts as coming from a member."""
@@ -45,7 +49,9 @@ class WebSettings:
     """Whether this cluster uses HTTPS. Redirects and forwarding use the same scheme."""
     limits: ServerLimits = Factory(ServerLimits)
     max_forwards: int = MAX_FORWARDS
-    """How many requests may be forwarded to the leader at the same time. More get a 503."""
+    """How many requests may be forwarded to the leader at the same time. Further requests get a
+    503.
+    """
 
     @property
     def scheme(self) -> str:

@@ -62,7 +62,7 @@ def item(node: Node, key: str, record: Record) -> KeyDocument:
 
 
 def items_of(node: Node, records: Iterable[tuple[str, Record]]) -> list[KeyDocument]:
-    """Like :func:`item`, for many keys.
+    """Convert many keys, with the same result as calling :func:`item` for each.
 
     Most keys are permanent and have an ASCII value. A fast path handles such keys in a third of the
     time.
@@ -83,7 +83,7 @@ def items_of(node: Node, records: Iterable[tuple[str, Record]]) -> list[KeyDocum
 
 
 def text_or_bytes(value: bytes | None) -> tuple[str | UnsetType, bytes | UnsetType]:
-    """Return the fields ``value`` and ``value_base64``. At most one is set."""
+    """Return a value as the pair of fields ``(value, value_base64)``. At most one field is set."""
     try:
         return UNSET if value is None else value.decode("utf-8"), UNSET
     except UnicodeDecodeError as error:

@@ -1,7 +1,8 @@
-"""Changes of the cluster, as seen by this node: elections, membership changes, and members that become unreachable or reachable.
+"""Records changes of the cluster, as this node sees them.
 
-Clients get them as ``changes`` events. ChangeLog polls the node, so the node's own code needs no hooks. A change is missed if it is
-undone between two polls.
+The changes are elections, membership changes, and members that become unreachable or reachable.
+Clients receive them as ``changes`` events. ChangeLog polls the node, so the node's own code needs
+no hooks. As a result, a change is missed if it is reverted between two polls.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class ClusterChange(msgspec.Struct, frozen=True):
 
 @define
 class _Reachability:
-    """The last known state of one member; None means unknown."""
+    """The last known state of one member. A field is None if its value is unknown."""
 
     healthy: bool | None = None
     """Whether the leader is in contact with the member."""
@@ -69,9 +70,10 @@ class _Reachability:
 
 
 class ChangeLog:
-    """Checks a node for changes, and keeps the newest ones.
+    """Polls a node for changes of the cluster, and keeps the most recent changes.
 
-    The callback ``responds`` tells whether a member responds over HTTP; None means uncertain. ``wall_clock`` returns Unix time.
+    The callback ``responds`` returns whether a member responds over HTTP, or None if that is
+    uncertain. ``wall_clock`` returns Unix time.
     """
 
     def __init__(self, node: Node, responds: Callable[[Member], bool | None], wall_clock: Callable[[], float]) -> None:
@@ -165,13 +167,18 @@ class Outage:
     since: float
     """When the outage began, in seconds since the epoch."""
     is_exact: bool
-    """Whether the member was seen to be up until ``since``. If not, it may have been down for
-    longer."""
+    """True if this node saw the member up until the time ``since``. If False, the member was
+    already down when this node first got news of it, so the outage may have begun earlier.
+    """
 
 
 @define
 class _Known:
-    """A member's last known state: it was up at the time ``at``, or has been down since then."""
+    """A member's last known state.
+
+    If ``outage`` is None, the member was up at the time ``at``. Otherwise, it has been down since
+    the time ``at``.
+    """
 
     at: float
     outage: Outage | None = None
@@ -192,12 +199,14 @@ class Outages:
         self._updated_at = now()
 
     def update(self, up: Mapping[str, bool | None], has_leader: bool) -> None:
-        """Record which members are up; None means unknown.
+        """Record which members are up. In ``up``, None means that a member's state is unknown.
 
         A follower does not hear from the other followers, so they may fail and recover unnoticed.
-        For that reason, a member's state is forgotten after it has been unknown for
-        OUTAGE_MEMORY_S. While there is no leader, nothing is forgotten: no node is in contact with
-        the others then, and an operator wants to know when the last contact was.
+        For that reason, a member's last state is forgotten once there has been no news of the
+        member for OUTAGE_MEMORY_S.
+
+        Nothing is forgotten while the cluster has no leader. Without a leader, the nodes have no
+        regular contact with each other, and an operator wants to know when the last contact was.
         """
         elapsed_s = self._now() - self._updated_at
         self._updated_at = self._now()

@@ -1,4 +1,4 @@
-"""The wording of the errors and remarks about what an undo cannot take back."""
+"""The wording of the errors and remarks about changes that an undo cannot take back (revert)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ from minicloud.web.problems import OBSTACLES
 
 
 def advice(plan: EditPlan) -> str:
-    """Return the closing sentences of the error. They suggest ``partial`` if that would help."""
+    """Return the closing sentences of the error message for an undo that cannot be carried out.
+
+    If some keys could be reverted, the text suggests the parameter ``partial``, which reverts only
+    those keys.
+    """
     if not plan.edits:
         return "Nothing was changed."
     keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"

@@ -1,6 +1,7 @@
 """``GET /locks``: lists who holds each lock, and who waits for it.
 
-The response shows no tickets, because anybody who knows a ticket could release its lock.
+A client identifies its attempt to acquire a lock with a random string, its *ticket*. The response
+shows no tickets, because anybody who knows the holder's ticket could release the lock.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 
 MAX_HOLDER_BYTES = 256
-"""How much of a lock's value is shown. It usually names a machine and a process."""
+"""How many bytes of a lock's value are shown. The value usually names a machine and a process."""
 
 MAX_SHOWN_WAITERS = 20
 """How many waiters of each lock are shown, so that a page stays small."""
