@@ -21,6 +21,7 @@ from minicloud.client import (
     NotKept,
     OutcomeUnknown,
     StoreFull,
+    Unauthorized,
     Unavailable,
 )
 from minicloud.web.listings import exports
@@ -213,6 +214,8 @@ class Program:
         refusal = call.error.__cause__
         if not (isinstance(call.error, OutcomeUnknown) and isinstance(refusal, ErrorResponse)):
             return False
+        if isinstance(refusal, Unauthorized):  # The token was revoked between the attempts.
+            return Unauthorized in refusals
         code = refusal.problem.code
         return (code == "not_kept" and NotKept in refusals) or (code == "store_full" and self._may_be_full)
 
