@@ -1,9 +1,13 @@
-"""The fence that ``cloudctl lock`` hands to its job. A fence is valid only in the lock's cluster.
+"""Passes a lock's fence from ``cloudctl lock`` to the command that it runs (the *job*).
 
-If the job writes to another cluster, the write must go without the fence. A different address does
-not prove that it is another cluster, because one cluster can have many addresses. So we compare the
-ids of the clusters. If an id is unknown, we send the fence: a wrong fence only gets a write
-refused, but a missing one lets two jobs write.
+A *fence* is a fencing token. A write that carries one succeeds only while the lock is still held.
+It is valid only in the cluster that has the lock, so a write to another cluster must be sent
+without the fence.
+
+One cluster can have many addresses, so a different address does not prove that the cluster is
+different. We compare the cluster ids instead. If either id is unknown, we send the fence. That is
+the safer mistake: a wrong fence only causes the write to be refused, whereas a missing fence could
+let two jobs write at the same time.
 """
 
 from __future__ import annotations
@@ -18,11 +22,15 @@ from minicloud.common.text import printable
 from minicloud.inputs.connection import ChosenCluster
 
 ORIGIN_VARIABLE = "CLOUDCTL_FENCE_ORIGIN"
-"""A JSON object with the ``fence``, and the ``servers`` and the ``cluster_id`` of its lock."""
+"""The environment variable that says where a fence comes from. Its value is a JSON object with the
+``fence``, and with the ``servers`` and the ``cluster_id`` of the cluster that has the lock.
+"""
 
 
 def fence_variables(fence: str, connection: ChosenCluster, cluster_id: str) -> dict[str, str]:
-    """Return the variables for a job. ``cluster_id`` is empty if it is unknown."""
+    """Return the environment variables that pass the fence to a job. ``cluster_id`` is empty if it
+    is unknown.
+    """
     origin = {"fence": fence, "servers": ",".join(connection.servers), "cluster_id": cluster_id}
     return {FENCE_VARIABLE: fence, ORIGIN_VARIABLE: json.dumps(origin)}
 

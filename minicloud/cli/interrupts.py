@@ -2,7 +2,7 @@
 
 On Ctrl+C, a shell aborts its script only if the running command was killed by SIGINT. If the
 command exits normally, even with status 130, the shell assumes that the command has handled the
-key, and continues with the script's next line.
+Ctrl+C, and continues with the script's next line.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ def note(number: int, _frame: object = None) -> None:
 
 
 def note_for_own_group() -> None:
-    """Record a Ctrl+C that only a job received, because the job had the terminal.
+    """Record a Ctrl+C that reached only our child program, because the child's process group was in
+    the terminal's foreground.
 
     ``die`` then signals our whole process group, so that the calling script gets the SIGINT, too.
     """
@@ -58,14 +59,15 @@ def forget() -> None:
 def die() -> None:
     """Terminate this process with SIGINT.
 
-    The call returns on Windows. It also returns if we are process 1, which its own signals cannot
-    kill.
+    There are two cases in which this function returns instead: on Windows, and if we run as PID 1,
+    which cannot be killed by its own signals.
     """
     if sys.platform == "win32":
         return
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     for stream in filter(None, (sys.stdout, sys.stderr)):
-        with suppress(OSError, ValueError):  # Ctrl+C has ended the reader of a pipe, too.
+        # Ctrl+C may also have killed the process that reads our output.
+        with suppress(OSError, ValueError):
             stream.flush()
     if _must_signal_own_group:
         os.killpg(0, signal.SIGINT)

@@ -1,4 +1,8 @@
-"""cloudctl's side of the keeper. For POSIX systems only."""
+"""Starts and controls a program through a keeper. For POSIX systems only.
+
+The *keeper* (see ``keeper.py``) is a helper process that starts the program, tracks all its
+descendants, and kills them if cloudctl dies. The *first process* is the one that the keeper starts.
+"""
 
 from __future__ import annotations
 
@@ -53,12 +57,16 @@ class KeptProgram:
         return code
 
     def is_first_running(self) -> bool:
-        """Ask the system whether the first process lives. After a stall, ``wait`` may not know yet."""
+        """Ask the operating system whether the first process is still running.
+
+        ``return_code`` alone is not enough: if cloudctl has been stalled, the thread in ``wait``
+        may not have read the keeper's report yet.
+        """
         try:
             os.kill(self.pid, 0)
         except ProcessLookupError:
             return False
-        except PermissionError:  # It has become another user.
+        except PermissionError:  # The process exists, but now runs as another user.
             pass
         return self.return_code is None
 
@@ -70,15 +78,18 @@ class KeptProgram:
     def signal_first(self, number: int) -> None:
         """Send a signal to the first process."""
         if self.return_code is None:
-            with suppress(ProcessLookupError, PermissionError):  # It has just ended, or has become another user.
+            # The process has just ended, or now runs as another user.
+            with suppress(ProcessLookupError, PermissionError):
                 os.kill(self.pid, number)
 
     def signal_group(self, number: int) -> None:
-        """Send a signal to the processes that a terminal would send it to."""
+        """Send a signal to the program's process group, as a terminal would."""
         keeper.signal_group(self.pid, number)
 
     def signal_all(self, number: int, *, skips_group: bool = False) -> None:
-        """Send a signal to all processes. With ``skips_group``, only to those outside the group."""
+        """Send a signal to the program and all its descendants. With ``skips_group``, leave out the
+        members of the program's process group.
+        """
         keeper.signal_tree(self._keeper.pid, self.pid, number, skips_group=skips_group)
 
     def kill(self) -> None:
@@ -87,7 +98,7 @@ class KeptProgram:
         self._close_orders()
 
     def release(self) -> None:
-        """Let the processes that still run outlive this one."""
+        """Stop the keeper, so that any remaining processes keep running after cloudctl exits."""
         self._keeper.kill()
         self._keeper.wait()
         self._close_orders()
@@ -104,8 +115,8 @@ class KeptProgram:
                 os.set_inheritable(descriptor, True)
             # ``close_fds=False`` passes on only the files that cloudctl itself inherited, because
             # Python opens its own files as non-inheritable. The keeper gets its own process group,
-            # so that it survives a SIGKILL for ours. It stays in our session, because the job needs
-            # our terminal.
+            # so that it survives a SIGKILL that is sent to our group. It stays in our session,
+            # because the job needs our terminal.
             self._keeper = subprocess.Popen(
                 [sys.executable, "-I", "-S", keeper.__file__, *map(str, theirs)], close_fds=False, process_group=0
             )

@@ -8,8 +8,8 @@ signal handler runs after SIGKILL, so something else must end the program: a wat
 POSIX systems, and the kernel on Windows. Linux's PR_SET_PDEATHSIG is not enough, because it misses
 the program's own children.
 
-The watchdog kills only a process group. That is enough for a node of ``dev``. A job's processes may
-leave their group, so jobs use the ``keeper`` instead.
+The watchdog kills only a process group. That is enough for a node of ``dev``. The processes of a
+user's program may leave their group, so ``jobs`` tracks them with the ``keeper`` module instead.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ _INTERPRETER_HINT = "If it is a script, put its interpreter before it."
 def locate(program: Sequence[str]) -> list[str]:
     """Replace the program's name with its path. Raises click.UsageError if it cannot be started.
 
-    Otherwise, Windows would not find a script: ``deploy`` may mean ``deploy.cmd``.
+    We look up the path ourselves because Windows would not find a script by its bare name, such as
+    ``deploy`` for ``deploy.cmd``.
     """
     name, *arguments = program
     path = shutil.which(name)
@@ -93,9 +94,10 @@ def _command(program: Sequence[str], environment: Mapping[str, str]) -> Sequence
 
 
 def _last_of_each_name(environment: Mapping[str, str]) -> dict[str, str]:
-    """Of the names that differ only in case, keep the last.
+    """Remove variables whose names differ only in case, keeping the last of each name.
 
-    So the setting ``Host`` replaces an inherited ``HOST``. Given both, Windows may use either.
+    For example, the setting ``Host`` replaces an inherited ``HOST``. If we passed both, Windows
+    could use either value.
     """
     spellings = {name.upper(): name for name in environment}
     return {name: environment[name] for name in spellings.values()}
@@ -168,7 +170,8 @@ if sys.platform == "win32":
 
         def __init__(self, program: Sequence[str], *, creationflags: int = 0, **options: Any) -> None:
             """Start the program. The options are those of ``subprocess.Popen``. Raises OSError."""
-            # Suspended, so that it cannot start children before it is in the job.
+            # Start the process suspended, so that it cannot start children before it is in the job
+            # object.
             self.process = subprocess.Popen(program, creationflags=creationflags | _CREATE_SUSPENDED, **options)
             try:
                 self._job = wintypes.HANDLE(_checked(_kernel.CreateJobObjectW(None, None)))
@@ -186,11 +189,11 @@ if sys.platform == "win32":
             return self.process.wait()
 
         def is_first_running(self) -> bool:
-            """Ask the system whether the first process lives."""
+            """Ask the operating system whether the process that we started is still running."""
             return self.process.poll() is None
 
         def has_processes(self) -> bool:
-            """Return whether one of its processes still runs."""
+            """Return whether any process in the job object is still running."""
             counts = _Accounting()
             size = ctypes.sizeof(counts)
             _kernel.QueryInformationJobObject(
@@ -199,16 +202,18 @@ if sys.platform == "win32":
             return bool(counts.active_processes)
 
         def end(self, force: bool = False) -> None:
-            """Kill all its processes. Windows has no signal that asks them to end."""
+            """Kill the program and its children. ``force`` makes no difference, because Windows has
+            no signal that asks a process to exit.
+            """
             self.kill()
 
         def kill(self) -> None:
-            """Kill all its processes."""
+            """Kill the program and its children."""
             if self._job:
                 _kernel.TerminateJobObject(self._job, 1)
 
         def release(self) -> None:
-            """Let the processes that still run outlive this one."""
+            """Allow any remaining processes to keep running after cloudctl exits."""
             if self._job:
                 self._set_flags(0)
                 _kernel.CloseHandle(self._job)
@@ -257,11 +262,14 @@ else:
                 raise
 
         def end(self, force: bool = False) -> None:
-            """Send SIGTERM to all its processes, or SIGKILL with ``force``."""
-            if self._watchdog.returncode is None:  # After a release, another process group may get the same id.
+            """Send SIGTERM to the program's process group, or SIGKILL with ``force``."""
+            # Send nothing after ``release``, because the group's id may have been reused by then.
+            if self._watchdog.returncode is None:
                 signal_group(self.process.pid, signal.SIGKILL if force else signal.SIGTERM)
 
         def release(self) -> None:
-            """Let the processes that still run outlive this one."""
+            """Stop the watchdog, so that any remaining processes keep running after cloudctl
+            exits.
+            """
             with self._watchdog:  # closes the pipe, and waits
                 self._watchdog.kill()

@@ -1,4 +1,6 @@
-"""Replaces cloudctl with a program, which then has its exit status, signals and terminal."""
+"""Replaces the cloudctl process with another program, as ``exec`` does. The program takes over
+cloudctl's terminal, receives its signals, and determines the exit status.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,8 @@ if sys.platform == "win32":
 
         Windows cannot replace a process. So cloudctl waits, and the program dies if cloudctl is killed.
         """
-        # The console sends these to the program, too, which decides what they mean.
+        # Ignore Ctrl+C and Ctrl+Break. The console also sends them to the program, which decides
+        # how to react.
         for number in (signal.SIGINT, signal.SIGBREAK):
             signal.signal(number, lambda *_: None)
         started = programs.start(programs.Tethered, program, environment)
@@ -29,11 +32,12 @@ else:
 
     def replace_with(program: Sequence[str], environment: Mapping[str, str]) -> int:
         """Become the program, and never return. Raises click.ClickException."""
-        # A signal for one of Python's handlers would be lost if it came just before the exec.
+        # Restore the default handlers. If a signal arrived just before the exec, Python would not
+        # get to run its own handler, and the signal would be lost.
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, signal.SIG_DFL)
-        # Python ignores these, and a program inherits what is ignored.
+        # Python ignores these signals, and the program would inherit that. So restore the defaults.
         for number in (signal.SIGPIPE, signal.SIGXFSZ):
             signal.signal(number, signal.SIG_DFL)
         return programs.start(_execute, program, environment)

@@ -1,8 +1,10 @@
 """Detects the signals that the terminal sends to a job's process group. For POSIX systems only.
 
-The terminal signals the whole group. But only a process's parent learns that it was suspended, and
-the job's first process may ignore the signal, as ``timeout`` does. So cloudctl puts an idle child
-of its own into the group, the *sentinel*, and watches what happens to that child.
+A *job* is a program that cloudctl supervises. When a background process uses the terminal, the
+terminal suspends its whole process group. cloudctl needs to notice that, but only the parent of a
+process is told that the process was suspended. Also, the job's first process may ignore the signal,
+as ``timeout`` does. So cloudctl puts an idle child of its own into the group, the *sentinel*, and
+watches what happens to that child.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ class Sentinel:
         changed_pid, status = os.waitpid(self._process.pid, os.WNOHANG | os.WUNTRACED)
         if not changed_pid:
             return False
-        if not os.WIFSTOPPED(status):  # It was killed with the job's group.
+        if not os.WIFSTOPPED(status):  # The sentinel was killed together with the job's group.
             self._process.returncode = os.waitstatus_to_exitcode(status)
             return False
         return os.WSTOPSIG(status) in (signal.SIGTTIN, signal.SIGTTOU)

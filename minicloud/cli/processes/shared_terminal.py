@@ -1,9 +1,10 @@
 """Shares the terminal between a job and the rest of its pipeline. For POSIX systems only.
 
-The job has a process group of its own, so that it can be ended with all its children. But only one
-group, the *foreground*, may read the terminal. If a process of another group tries, the system
-suspends that whole group with SIGTTIN, or with SIGTTOU if it changes the terminal's settings. In
-this line, both ``ssh`` and ``psql`` may ask for a password, and ``ssh`` is in cloudctl's group::
+A *job* is a program that cloudctl supervises. It has a process group of its own, so that it can be
+ended with all its children. But only one group, the *foreground*, may read the terminal. If a
+process of another group tries, the system suspends that whole group with SIGTTIN, or with SIGTTOU
+if it changes the terminal's settings. In this line, both ``ssh`` and ``psql`` may ask for a
+password, and ``ssh`` is in cloudctl's group::
 
     ssh host pg_dump | cloudctl lock db -- psql
 
@@ -100,7 +101,9 @@ class SharedTerminal:
             output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
 
     def _may_give_to_job(self) -> bool:
-        """Return False while cloudctl runs in the background, when the shell owns the terminal."""
+        """Return whether we may hand the terminal to the job. We may not while cloudctl runs in the
+        background, because the shell owns the terminal then.
+        """
         return self._foreground() in (os.getpgrp(), self._job_group)
 
     def _give_to_job(self) -> None:
@@ -114,8 +117,8 @@ class SharedTerminal:
         foreground = self._foreground()
         if not self._was_given_to_job or foreground is None:
             return False
-        # A job that is a shell hands the terminal on to groups of its own, and may end without
-        # taking it back. That leaves an empty group in the foreground.
+        # A job that is a shell gives the terminal to the process groups that it creates, and may
+        # exit without taking it back. That leaves an empty group in the foreground.
         return foreground == self._job_group or _is_empty(foreground)
 
     def _take_back(self) -> None:

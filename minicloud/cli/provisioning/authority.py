@@ -23,7 +23,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 CA_LIFETIME = timedelta(days=3653)
 
 BACKDATED = timedelta(hours=1)
-"""How long before its creation a certificate is valid: the clock of another machine may be behind."""
+"""A certificate's validity begins this long before its creation, in case another machine's clock is
+behind.
+"""
 
 FOR_HTTPS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 FOR_PEERS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
@@ -42,7 +44,7 @@ _SIGNS_CERTIFICATES = x509.KeyUsage(digital_signature=False, key_cert_sign=True,
 
 @frozen
 class Authority:
-    """Signs certificates. None of them is valid for longer than the CA itself."""
+    """A CA, which signs the nodes' certificates. No certificate outlasts the CA's own."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
@@ -116,7 +118,9 @@ def host_name(host: str) -> x509.GeneralName:
 
 
 def fits_in_certificate(host: str) -> bool:
-    """Return whether clients accept this host name in a certificate. Twisted checks a name in this way when it connects."""
+    """Return whether clients accept this host name in a certificate. Twisted applies the same check
+    when it connects.
+    """
     try:
         return host.isascii() and not idna.encode(host).endswith(b".")
     except idna.IDNAError:

@@ -1,22 +1,20 @@
 """Changes several files in the folder of ``cloudctl init`` as one unit.
 
-After an interrupted run, the next run completes the change or removes its files, including private
-keys.
-
-A run first writes all new content into a *staging* folder of its own, and writes the plan last::
+A *run* is one execution of ``cloudctl init``. It first writes all new content into a *staging*
+folder of its own. The last file that it writes there is the plan::
 
     prod/.init-3f9a01c2/new/node4/…               a new folder, which is renamed into place
     prod/.init-3f9a01c2/changed/node1/node.yaml   the new content of a file
-    prod/.init-3f9a01c2/plan.json                 the request, the folders to set aside, and the lines to show
+    prod/.init-3f9a01c2/plan.json                 the arguments, folders to rename, and messages
 
-Only then does it carry the plan out. Each step removes its files from the staging folder, so the
-files that are still there show what remains to be done. The next run looks at the staging folders
-that it finds:
+Only then does the run carry out the plan. Each step removes its files from the staging folder, so
+the files that are still there show what remains to be done. If a run is interrupted, the next run
+deals with the staging folder that was left behind:
 
-================  ===================================================================================
-without a plan    nothing else was touched yet. The folder is deleted, with the keys in it
-with a plan       the plan is finished. It is never undone: some of its files may be in use by now
-================  ===================================================================================
+- If the folder has no plan, nothing outside it was changed yet. The folder is deleted, including
+  the private keys in it.
+- If the folder has a plan, the plan is completed. It is never rolled back, because some of its
+  files may be in use by now.
 
 A run creates its staging folder before it reads anything, and then takes over all other staging
 folders by renaming them. So if two runs overlap, at least one fails, and neither overwrites what
@@ -57,12 +55,12 @@ class FolderChange:
     """What one run of ``init`` changes. All paths are relative to the cluster's folder, with ``/``."""
 
     new_folders: dict[str, dict[str, bytes]] = Factory(dict)
-    """The files of each folder, by their names."""
+    """Maps the name of each new folder to its files, as a dict from file name to content."""
     changed_files: dict[str, bytes] = Factory(dict)
     set_aside: dict[str, str] = Factory(dict)
-    """The new path of each folder that is renamed."""
+    """Maps the old path of each folder that is renamed to its new path."""
     lines: list[str] = Factory(list)
-    """What the user is told."""
+    """The messages to show to the user."""
     hides_from_git: bool = False
     """Whether the cluster's folder itself gets an IGNORE_FILE."""
 
@@ -118,7 +116,9 @@ def _stage(staging: Path, request: str, change: FolderChange) -> None:
     staged = {f"{_CHANGED}/{path}": content for path, content in change.changed_files.items()}
     for name, files in change.new_folders.items():
         staged |= {f"{_NEW}/{name}/{file}": content for file, content in files.items()}
-        staged[f"{_NEW}/{name}/{IGNORE_FILE}"] = IGNORE_ALL  # Each folder is copied elsewhere by itself.
+        # Each folder needs its own .gitignore, because users copy the folders to other places
+        # separately.
+        staged[f"{_NEW}/{name}/{IGNORE_FILE}"] = IGNORE_ALL
     for path, content in staged.items():
         target = staging / path
         # Do not use ``parents=True``: it would recreate ``staging`` if another run has taken it
@@ -144,7 +144,9 @@ def _finish_own(folder: Path, staging: Path) -> None:
 
 
 def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
-    """Carry out what is left of a plan, and delete the staging folder. Return the plan's request and lines; empty without a plan."""
+    """Carry out the remaining steps of a plan, and delete the staging folder. Return the plan's
+    request and messages. Both are empty if the staging folder has no plan.
+    """
     plan_file = staging / _PLAN
     if not plan_file.exists():
         _discard(staging)
@@ -163,7 +165,8 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
         _rename(staged, folder / staged.name)
     for staged in sorted(staging.glob(f"{_CHANGED}/*/*")):
         target = folder / staged.parent.name / staged.name
-        for unfinished in target.parent.glob(f"{target.name}.????????.part"):  # See ``open_output``.
+        # Delete the temporary files that an interrupted ``open_output`` has left behind.
+        for unfinished in target.parent.glob(f"{target.name}.????????.part"):
             when_released(unfinished.unlink)
         _write(target, staged.read_bytes())
         when_released(staged.unlink)
@@ -178,7 +181,8 @@ def _discard(folder: Path) -> None:
     """Delete a staging folder, as far as possible. If somebody has started a node in it, that node's ``data`` stays."""
     with suppress(OSError):
         for each in folder.iterdir():
-            # Directly in _NEW and _CHANGED, "data" is the folder of a node with that name.
+            # Directly inside _NEW and _CHANGED, "data" is not a data folder. It holds the staged
+            # files of a node that happens to be called "data".
             is_data = each.name == "data" and folder.name not in (_NEW, _CHANGED)
             if each.is_symlink() or not each.is_dir():
                 when_released(each.unlink)
@@ -192,8 +196,12 @@ def _rename(old: Path, new: Path) -> Path:
 
 
 def _write(path: Path, content: bytes) -> None:
-    """Write a file that only its owner can read, unless it is a certificate. Those are public."""
+    """Write a file that only its owner can read. Certificates are public, so they are made readable
+    by everyone.
+    """
     with open_output(str(path)) as file:
         file.write(content)
     if content.startswith(_CERTIFICATE) and _PRIVATE_KEY not in content:
-        path.chmod(_READABLE_BY_ALL)  # ``cp`` keeps the mode, and Prometheus runs as a user of its own.
+        # Prometheus, for example, runs as a different user and must read the CA file. ``cp``
+        # preserves the mode when the user copies the file.
+        path.chmod(_READABLE_BY_ALL)

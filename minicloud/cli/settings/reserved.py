@@ -1,8 +1,9 @@
-"""The variables that a setting may set only with ``--allow``.
+"""The *reserved* environment variables, which a key may set only if the user passes ``--allow``.
 
-The right to write a prefix should not include the right to run code on every machine that reads it,
-as setting ``LD_PRELOAD`` would. No list of such variables is complete, so ``--name-prefix`` is the
-safer protection.
+``cloudctl run`` turns keys into environment variables. Somebody who can write those keys could set
+``LD_PRELOAD``, for example, and so run code on every machine that reads them. Write access to a
+prefix should not grant that power. No list of dangerous variables is complete, so ``--name-prefix``
+is the safer protection.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ _PATTERNS_BY_EFFECT = {
         "NODE_EXTRA_CA_CERTS NODE_TLS_REJECT_UNAUTHORIZED",
     ),
 }
-"""A ``*`` at the end stands for any text."""
+"""The reserved names, grouped by what they control. A trailing ``*`` matches any text."""
 
 _EFFECTS = {
     pattern: effect for effect, lines in _PATTERNS_BY_EFFECT.items() for line in lines for pattern in line.split()
@@ -48,7 +49,8 @@ _LONGEST_PATTERN = max(map(len, _EFFECTS))
 
 
 def effect_of(name: str) -> str:
-    """Return what a reserved variable decides, such as "which code runs", or ``""`` for any other.
+    """Return what a reserved variable controls, such as "which code runs". Return ``""`` if the
+    variable is not reserved.
 
     The comparison ignores case, as Windows does.
     """
