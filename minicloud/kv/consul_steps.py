@@ -108,7 +108,7 @@ class StepTaker:
         return "too_large" if self._read_bytes > MAX_RESULT_BYTES else None
 
     def _extras_after(self, step: Step, old: RecordExtras) -> RecordExtras:
-        """Return the extras that a key has after a step that writes it.
+        """Return the RecordExtras (lease, flags, lock count) of a key after a step has written it.
 
         Consul's locks are advisory: a plain write succeeds, and leaves the holder unchanged.
         """

@@ -3,7 +3,7 @@
 A lock is a key with a ttl. When the lock is free, only the first waiter can acquire it. The store
 does not hand the lock over: the waiter must send an Acquire to take it. So a waiter that has died
 never gets the lock, and :mod:`minicloud.node.waiters` removes that waiter from the queue. Waiting
-itself costs no log entries.
+itself costs no log entries. A waiter is identified by its *ticket*, an id that the client chooses.
 
 A client can also take a lock with a plain conditional Put, which ignores the queue. Mutual
 exclusion still holds between such clients and the clients that queue.
@@ -46,7 +46,7 @@ class Queues:
         self.counts: Counter[int] = Counter()
         """The number of waiters of each owner that has any."""
         self.held: OrderedRecords[bool] = OrderedRecords()
-        """The keys that a ticket or a session holds, for listing them."""
+        """The keys of all locks that are currently held, so that they can be listed quickly."""
 
     def __len__(self) -> int:
         """Return the number of waiters."""

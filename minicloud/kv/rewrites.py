@@ -1,6 +1,7 @@
 """Checks the conditions of a Rewrite.
 
-Each edited key must be in the state that its edit expects, and no permanent key under the Guard's
+A Rewrite is an atomic list of edits. Each edited key must be in the state that its edit expects. If
+the Rewrite has a Guard, then also no permanent key (one without a ttl or a lease) under the Guard's
 prefix may have changed.
 """
 
@@ -37,7 +38,7 @@ def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
 def holder_conflict(store: Store, key: str, record: Record | None) -> Conflict | None:
     """Return a Conflict if no edit may touch this key, otherwise None.
 
-    No edit may touch a key that expires, or a lock that is held or waited for.
+    No edit may touch a key that expires, or a lock that a client holds or waits for.
     """
     if record is None:
         is_awaited = store.leases.is_delayed(key) or store.queues.first(key) is not None
@@ -69,7 +70,9 @@ def _guard_conflict(store: Store, guard: Guard) -> Conflict | TooMany | None:
     keys = KeyRange(guard.prefix)
     if store.count(keys) > MAX_GUARDED_KEYS:
         return TooMany("keys under the prefix", MAX_GUARDED_KEYS)
-    is_restored_since = store.restored_at > guard.revision  # Restored records have the revision 0 in their blocks.
+    # After a restore, the blocks show revision 0 for restored records, so the quick check below
+    # would miss them.
+    is_restored_since = store.restored_at > guard.revision
     permanent_count = 0
     for block in store.blocks(keys):
         permanent = _only_permanent(block.values())

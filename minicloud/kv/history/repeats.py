@@ -36,17 +36,17 @@ class Repeats(Struct, frozen=True, gc=False):
     dropped: tuple[DroppedRepeats, ...]
     """The summaries of the dropped repeats, the oldest first."""
     steady_from: int = 0
-    """The position of the first kept repeat, if it can be dropped without updating ``dropped``;
-    otherwise 0.
+    """The position of the first kept repeat, if that repeat can be dropped without updating
+    ``dropped``; otherwise 0.
 
-    It can if all versions from that position on are repeats without a note, and have the same
-    author as the newest dropped repeat. This could be calculated from the versions. It is stored
-    only so that ``StoreHistory.put`` need not look at them.
+    No update is needed if all versions from that position on are repeats without a note, and have
+    the same author as the newest dropped repeat. This field could be calculated from the versions.
+    It is stored only so that ``StoreHistory.put`` need not scan them.
     """
 
 
 ONLY_KEPT_REPEATS = Repeats(dropped=())
-"""For a key history that has repeats, and has dropped none."""
+"""The shared value for any key history that has repeats, but has not dropped any."""
 
 
 def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...]) -> Repeats | None:
