@@ -14,8 +14,8 @@ _MAYBE_UNPRINTABLE = re.compile(r"[^\t\n -~]")
 class TerminalEscaper:
     """Escapes UTF-8 text that arrives in pieces. Tabs and line breaks stay.
 
-    JSON gets its own escapes, such as ``\\u009b``. Other text gets those of ``cloudctl list``, such as
-    ``\\x9b``, which YAML also reads in double quotes.
+    In JSON, we use JSON's escapes, such as ``\\u009b``. In other text, we use the same escapes as
+    ``cloudctl list``, such as ``\\x9b``, which YAML also reads in double quotes.
     """
 
     def __init__(self, *, is_json: bool) -> None:

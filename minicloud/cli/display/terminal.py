@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TextIO
 
 DEFAULT_WIDTH = 80
-"""The columns of a terminal that does not tell its size."""
+"""The width to assume for a terminal that does not report its size."""
 
 
 def has_colors(stream: TextIO) -> bool:
@@ -16,7 +16,9 @@ def has_colors(stream: TextIO) -> bool:
 
 
 def width(stream: TextIO) -> int | None:
-    """Return how many columns stdout or stderr has; None if it is no terminal."""
+    """Return the width of the stream's terminal in columns, or None if the stream is not a
+    terminal.
+    """
     if not stream.isatty():
         return None
     with suppress(ValueError):

@@ -1,6 +1,7 @@
-"""Decides who may read a file on Windows.
+"""Sets the permissions of files on Windows.
 
-On Windows, a file's mode means nothing: a new file inherits its access list from its folder.
+On Windows, the POSIX mode does not control access. By default, a new file inherits its access list
+from its folder.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _kernel32 = ctypes.WinDLL("kernel32", use_last_error=True)
 _kernel32.CreateFileW.restype = wintypes.HANDLE
 
 _OWN_TOKEN = wintypes.HANDLE(-4)
-"""What ``GetCurrentProcessToken`` returns."""
+"""The constant pseudo-handle that ``GetCurrentProcessToken`` returns."""
 _INVALID_HANDLE = wintypes.HANDLE(-1).value
 _TOKEN_USER = 1
 _SDDL_REVISION = 1
@@ -29,7 +30,9 @@ _WRITE_OWNER = 0x80000
 _OWNER_INFORMATION = 1
 _ACCESS_LIST_INFORMATION = 4
 _MAX_DESCRIPTOR_BYTES = 128 * 1024
-"""An access list has at most 64 KiB."""
+"""The buffer size for a security descriptor. It is ample, because an access list has at most 64
+KiB.
+"""
 _CREATE_NEW = 1
 _FILE_ATTRIBUTE_NORMAL = 0x80
 
@@ -40,7 +43,8 @@ class _SecurityAttributes(ctypes.Structure):
 
 def create_private(path: str) -> int:
     """Create a file that only this user may open, and return its descriptor for writing. Raises OSError, also if it exists."""
-    # P: inherit nothing. A;;FA: allow full access.
+    # In Windows' SDDL syntax, "P" means that nothing is inherited from the folder, and "A;;FA"
+    # grants full access to the user.
     rules = f"D:P(A;;FA;;;{_own_user()})"
     descriptor = wintypes.LPVOID()
     parse = _advapi32.ConvertStringSecurityDescriptorToSecurityDescriptorW
