@@ -1,4 +1,7 @@
-"""What minicloud 0.1 offered, and later releases renamed or replaced. Each use gives a DeprecationWarning."""
+"""Keeps the names of minicloud 0.1 working, which later releases have renamed or replaced.
+
+Each use of such a name issues a DeprecationWarning.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Splits an import into requests that are small enough for a proxy, and adds up their results."""
+"""Splits an import into requests that are small enough for a proxy, and adds up their results.
+
+The lines that are sent in one request are called a *part*.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,8 @@ def parts_of(lines: bytes) -> Iterator[bytes]:
     if not encoding_of(lines).startswith("utf-8"):
         yield lines
         return
-    # A byte order mark makes the node check for garbled text, so repeat the mark in each part.
+    # A byte order mark shows that a Windows tool may have saved the text, so the node then checks
+    # that no characters were garbled. Repeat the mark in each part, so that all parts are checked.
     mark = BOM_UTF8 if lines.startswith(BOM_UTF8) else b""
     start = len(mark)
     while len(lines) - start > MAX_PART_BYTES:
@@ -47,10 +51,10 @@ class ImportProgress:
     _revision: int = 0
     _revisions: list[int] = field(factory=list)
     _lacks_revisions: bool = False
-    """Whether an older node has written keys without naming the revisions."""
+    """Whether a node has written keys, but is too old to report the revisions of those writes."""
 
     def add(self, part: bytes, done: ImportResult) -> None:
-        """Count a part that was imported."""
+        """Add the result of a part that was imported successfully."""
         self._lines += len(part.splitlines())
         self._written += done.written
         self._revision = max(self._revision, done.revision)
@@ -77,7 +81,11 @@ class ImportProgress:
         return error
 
     def _with_earlier_parts(self, found: ProblemDetails) -> ProblemDetails:
-        """Add the keys, revisions and lines of the earlier parts to one part's problem."""
+        """Adjust the problem of a failed part so that it describes the whole import.
+
+        Add the keys and revisions that earlier parts have written, and make the line number count
+        from the start of the import.
+        """
         document = dict(found.document)
         document["written"] = self._written + document.get("written", 0)
         document["revisions"] = [*self._revisions, *document.get("revisions", ())]

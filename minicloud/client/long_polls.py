@@ -1,7 +1,7 @@
-"""Waits for the change of a key in several short requests.
+"""Waits for a key to change, by sending a series of short long-poll requests.
 
-A node that hangs is as silent as a node that waits for a change. With a single long request, the
-client would not notice a hung node until the whole wait was over.
+The client cannot tell a hung node from a node that is waiting for a change, because neither sends
+anything. With a single long request, it would not notice a hung node until the whole wait was over.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ key's revision. Later requests pass that revision, so no change is missed betwee
 """
 
 POLL_S = 5.0
-"""How long each further request waits, in seconds. The wait for a lock has the same limit."""
+"""How long each further request waits, in seconds. Requests for a lock use the same limit."""
 
 _SHORTEST_S = 0.001
 """The shortest possible wait, in seconds. Nodes measure waits in milliseconds."""
@@ -36,8 +36,8 @@ async def wait_for_change(
 ) -> NodeResponse:
     """Send ``read`` until its key changes after the revision ``after``, and return the response.
 
-    If the key does not change within ``wait_s`` seconds, the response is a 304. ``send`` takes a
-    request, and the seconds that it may take beyond the usual timeout.
+    If the key does not change within ``wait_s`` seconds, the response is a 304. ``send`` is called
+    with the request, and with the number of seconds to add to the usual timeout.
     """
     until = now() + wait_s
     left_s = wait_s

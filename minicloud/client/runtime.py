@@ -1,6 +1,7 @@
-"""What a client takes from its process: the time, randomness, and the lookup of names.
+"""Bundles a client's sources of nondeterminism: the clock, random numbers and DNS lookups.
 
-The simulator gives each of its programs a runtime of its own, so that a seed replays what their clients do.
+The simulator in the tests gives each simulated program its own runtime. That makes a run
+reproducible from its random seed.
 """
 
 from __future__ import annotations
@@ -33,7 +34,9 @@ class Runtime:
     """
     resolver: Resolver = resolve_in_thread
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
-    """All clients of this runtime share these series, so that short-lived clients reuse them, too."""
+    """The pool of unused Idempotency-Key sequences; see the module ``series``. All clients of this
+    runtime share it, so that a short-lived client does not have to start a new sequence.
+    """
 
     def new_id(self) -> str:
         """Return a random id, in hexadecimal digits."""

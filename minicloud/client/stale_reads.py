@@ -1,7 +1,8 @@
-"""Notices stale reads from a node that has restarted, and has not heard from a leader since.
+"""Warns about stale reads from a node that has not heard from a leader since it restarted.
 
-Such a node cannot tell which entries of its log are committed. So it shows only its last snapshot,
-which may lack most keys, although the node has served them before.
+A *stale read* is served from the node's own data, without asking the leader. After a restart, a
+node cannot tell which entries of its log are committed until it hears from a leader. So it serves
+only its last snapshot, which may lack many keys that it served before the restart.
 """
 
 from __future__ import annotations
@@ -26,7 +27,9 @@ class StaleReads:
     restarted_servers: set[str] = field(factory=set)
     """The servers that have answered without having heard from a leader."""
     logs: bool = True
-    """Whether to log a warning, once for each such server. ``cloudctl`` prints its own instead."""
+    """Whether to log a warning, once for each such server. ``cloudctl`` turns this off, and prints
+    its own warning.
+    """
 
     def check(self, request: ClientRequest, response: NodeResponse) -> None:
         """Record the server, and warn, if this is a stale read from a node without leader contact."""

@@ -1,10 +1,11 @@
-"""Hedged reads, for calls whose timeout is too short to wait until a silent server times out.
+"""Hedged reads: if a server is slow to respond, send the same read to other servers as well.
 
-A silent server may hang, or the whole cluster may be slow. So the attempt at that server continues,
-while the client also sends the read to the other servers. The first response wins.
+This is for calls whose timeout is too short to try the servers one after another. A server that
+does not respond may be hung, or the whole cluster may just be slow. So the attempt at the first
+server continues while the client tries the other servers. The first response wins.
 
-A write is never hedged: if one attempt were refused, the outcome of the other would still be
-unknown.
+A write is never hedged. If one server refused the write, the client still would not know whether
+the concurrent attempt at another server had taken effect.
 """
 
 from __future__ import annotations
@@ -91,8 +92,8 @@ class HedgedRead:
     def _end(self, server: str) -> None:
         """End the race, so that no later result can win.
 
-        If there is no result yet, the attempts were cancelled because the client was closed. The
-        race then ends with ClientClosed.
+        If there is no result yet, the attempts were cancelled because the client was closed.
+        Appending ClientClosed then makes it the first result, which ``race`` raises.
         """
         self._results.append((server, ClientClosed()))
         self._arrived.notify()

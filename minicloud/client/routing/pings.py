@@ -1,14 +1,14 @@
 """Checks with pings that a server is alive, for writes that cannot rely on the read timeout.
 
-If a server is silent, most requests simply move on to the next server. These writes cannot:
+If a server does not respond within the read timeout, most requests simply move on to the next
+server. That does not work for three kinds of write:
 
-==================================  ===================  ======================================
-a write that                        would otherwise      so the client pings
-==================================  ===================  ======================================
-cannot be repeated                  end as unknown       before it
-has a large body                    wait for the upload  before it
-gives the node time for many keys   wait all that time   before it, and while it is in progress
-==================================  ===================  ======================================
+- A write that cannot be repeated would end with an unknown outcome if the server were hung. So the
+  client pings the server before it sends the write.
+- A write with a large body has a long read timeout, to allow for the upload. So the client pings
+  the server first, instead of waiting that long for a hung server.
+- A write of many keys has a long read timeout, to give the node time to work. So the client pings
+  the server first, and keeps pinging while the write is in progress.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ PING = ClientRequest("GET", "/raft/ping", waits=True)
 
 @frozen
 class Pings:
-    """Adds pings to the writes in the table above. Other requests are sent without pings."""
+    """Adds pings to the writes that the module docstring lists. Other requests get no pings."""
 
     _transport: Transport
     _order: ServerOrder
@@ -67,7 +67,7 @@ class Pings:
         return await self._sender.send(server, ping, min(until, call.limits.deadline))
 
     async def _reason_to_abandon(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
-        """Ping the server while a request is in progress there.
+        """Ping the server while it is still working on the call's request.
 
         Return a FailedAttempt if the request should be abandoned and sent again, or None if it may
         still succeed.
@@ -75,8 +75,8 @@ class Pings:
         ping = await self._ping(server, call)
         reason = _change_between(first_ping, ping)
         if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._order.has_others(server):
-            # A node that refuses the ping is at least alive. If it is too late to send the request
-            # again, waiting for this node is the best chance.
+            # A node that responds to the ping with an error is at least alive. If it is too late to
+            # send the request to another node, keep waiting for this node.
             if ping.problem is not None and not call.limits.has_time_to_repeat(call.request, self._transport.now()):
                 return None
             reason = ping.reason
@@ -103,7 +103,7 @@ def _needs_further_pings(request: ClientRequest) -> bool:
 def _has_failed(ping: Outcome) -> bool:
     """Return whether a server has failed a ping.
 
-    A 404 is not a failure, because a proxy may pass on only some routes.
+    A 404 is not a failure, because a proxy may forward only some routes, and block the ping.
     """
     return isinstance(ping, FailedAttempt) and (ping.problem is None or ping.problem.status != 404)
 
@@ -111,8 +111,9 @@ def _has_failed(ping: Outcome) -> bool:
 def _change_between(first: Outcome, later: Outcome) -> str:
     """Describe an election or a restart between two pings. The result is empty if there was none.
 
-    Either event may have lost the request. For example, a machine that loses power does not close
-    its connections. After it restarts, the pings succeed, but the request never gets a response.
+    After either event, the request may never get a response. For example, a machine that loses
+    power does not close its connections. Once it has restarted, the pings succeed, but the request
+    has been lost.
     """
     if isinstance(first, FailedAttempt) or isinstance(later, FailedAttempt):
         return ""
@@ -138,9 +139,10 @@ async def _supervised(
 
     ``reason_to_abandon`` is called every READ_TIMEOUT_S while the request is in progress.
 
-    A thread cannot be cancelled. So ``send_and_follow`` gets a function that returns whether the
-    request was abandoned, and must send nothing more once it was. If it followed a late redirect,
-    the nodes might have forgotten the Idempotency-Key, and would apply the write again.
+    An abandoned request may keep running, because a thread cannot be cancelled. So
+    ``send_and_follow`` is given a function that returns whether the request was abandoned, and it
+    must then send nothing more. Otherwise, it could follow a redirect that arrives very late. By
+    then, the nodes might have forgotten the Idempotency-Key, and would apply the write again.
     """
     was_abandoned = False
     ended = Signal()

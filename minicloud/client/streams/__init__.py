@@ -1,1 +1,3 @@
-"""The inner parts of watches and mirrors."""
+"""The internals of watches and mirrors: parsing the event stream, and resuming it after a
+failure.
+"""

@@ -21,13 +21,17 @@ class EventParser:
     """Splits a stream into events."""
 
     last_id: str = ""
-    """The last id received. A node can also send an id without an event, to advance the resume position."""
+    """The last event id received. A client sends it when it reconnects, to resume from there. A
+    node may also send an id without an event, just to advance that position.
+    """
     comments: dict[str, str] = field(factory=dict)
     """The comments that were completed by the last call of ``feed``. For example, the line
     ``: compacted: why`` appears as ``{"compacted": "why"}``.
     """
     has_fields: bool = False
-    """Whether any line so far was a field of server-sent events."""
+    """Whether any line so far had the syntax of server-sent events. If not, the response is
+    probably not an event stream at all.
+    """
     _rest: bytes = b""
     """The incomplete last line."""
     # The parts of the event that is still incomplete:

@@ -1,7 +1,9 @@
 """Turns a repeated listing into the changes that a watch has missed.
 
-A watch with ``initial`` lists its keys again if it cannot resume. The program gets only the
-differences between the known keys and the new listing:
+A watch with ``initial=True`` begins with a *listing*: a ``put`` event for each current key,
+followed by a ``synced`` event. If the watch later cannot resume after a broken connection, it
+requests a new listing. The *known* keys are those that the program has already been told about. The
+program gets only the differences between the known keys and the new listing:
 
 ===============  ================  ================
 known            listed again      the program gets
@@ -39,7 +41,9 @@ class KnownKeys:
     listing.
     """
     _held: WatchEvent | None = None
-    """The latest difference in a repeated listing. It is held back until we know whether it is the last."""
+    """The latest event that a repeated listing has produced. It is held back until we know whether
+    it is the last event of that listing.
+    """
 
     def begin_listing(self, cluster_id: str) -> None:
         """Start comparing a new listing with the known keys."""
@@ -70,7 +74,7 @@ class KnownKeys:
             self._revisions.pop(event.key, None)
 
     def _end_listing(self, missing: dict[str, int], synced: WatchEvent) -> Iterator[WatchEvent]:
-        """Report the known keys that the listing lacked as deleted, and end the listing."""
+        """End the listing, and yield a ``delete`` for each known key that it did not contain."""
         for key, previous in missing.items():
             del self._revisions[key]
             document = {"key": key, "revision": synced.revision, "previous_revision": previous}
