@@ -1,4 +1,4 @@
-"""The error of a node that cannot start."""
+"""The error that is raised when a node cannot start."""
 
 from __future__ import annotations
 

@@ -16,9 +16,9 @@ BRIEF_WAIT_S = 1.0
 """A wait that is long enough for a virus scanner to read a small file, in seconds."""
 
 LONG_WAIT_S = 60.0 if sys.platform == "win32" else BRIEF_WAIT_S
-"""A wait that is long enough for a sync client or a backup tool, in seconds. On other systems than
-Windows, the wait is brief: there, the problem arises only in a folder that Windows shares, and a
-missing permission is far more likely.
+"""A wait that is long enough for a sync client or a backup tool, in seconds. On systems other than
+Windows, the wait is brief. There, an open file causes this error only in a folder that is shared
+from Windows, and a missing permission is a far more likely cause.
 """
 
 _FIRST_PAUSE_S = 0.001
@@ -28,7 +28,10 @@ _Result = TypeVar("_Result")
 
 
 def when_released(change: Callable[[], _Result], wait_s: float = LONG_WAIT_S) -> _Result:
-    """Retry ``change`` while it raises PermissionError. After ``wait_s``, let the error through."""
+    """Call ``change``, and return its result. Retry while it raises PermissionError.
+
+    If it still fails after ``wait_s`` seconds, the error is raised to the caller.
+    """
     waited_s = 0.0
     pause_s = _FIRST_PAUSE_S
     while waited_s < wait_s:

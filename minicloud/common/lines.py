@@ -1,4 +1,7 @@
-"""Base types for the JSON lines that members send and store. ``raft`` and ``wire`` use them."""
+"""Base types for the messages and records that nodes send to each other and store on disk.
+
+Each of these is encoded as one line of JSON. The packages ``raft`` and ``wire`` use these types.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,9 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 MAX_INT = 2**63 - 1
-"""Largest number in a line, so that any language can store it in a signed 64-bit integer."""
+"""The largest number allowed in a line. With this limit, any language can store the number in a
+signed 64-bit integer.
+"""
 
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
 """A number that may be 0, such as a size or the last index of a log."""

@@ -1,5 +1,7 @@
-"""TLS for Twisted's connections, on the standard library's ``ssl``.
+"""TLS for Twisted's connections, implemented with the standard library's ``ssl``.
 
-Twisted's own TLS needs pyOpenSSL, which is slow to import and to call, and it cannot send at once.
-``tests/releases/tls/table.py`` lists what is accepted and what is refused.
+We do not use Twisted's own TLS, for two reasons. It needs pyOpenSSL, which is slow to import and to
+call. And it cannot write to the socket immediately, which ``prompt_writer`` does to cut latency.
+
+``tests/releases/tls/table.py`` lists which certificates and settings are accepted or refused.
 """

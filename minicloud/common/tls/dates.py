@@ -1,4 +1,7 @@
-"""Says why the dates of a certificate are wrong, in the same words for nodes and clients."""
+"""Builds the messages for a certificate that has expired or is not valid yet.
+
+Nodes and clients share them, so that both use the same wording.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def shown_date(moment: datetime) -> str:
-    """Return a date of a certificate, as all messages show it."""
+    """Format a certificate's date for a message."""
     return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
 
 
@@ -27,9 +30,10 @@ def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
 
 
 def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> str:
-    """Return why the other side of a connection is refused, and what to do. Return "" if the certificate's dates are right.
+    """Return a message that explains the certificate's invalid date, and what to do about it.
 
-    ``is_ca``: whether the certificate belongs to a CA in the other side's chain.
+    Return "" if the certificate is currently valid. The certificate comes from the other side of a
+    connection. ``is_ca`` says whether it belongs to a CA in that side's chain.
     """
     now = datetime.now(UTC)
     flaw = date_flaw(certificate, now)

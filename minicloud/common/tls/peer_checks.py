@@ -1,6 +1,8 @@
-"""Refuses one kind of certificate that OpenSSL accepts with the settings in ``contexts``.
+"""Rejects one kind of certificate that OpenSSL accepts with the settings in ``contexts``.
 
-Whoever connects with one of those contexts calls ``check_peer`` before sending anything.
+That is a certificate whose subject alternative names are IP addresses or URIs, and which matches
+the host name only through its common name. Any code that connects with one of those contexts must
+call ``check_peer`` after the handshake, before it sends anything.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ TlsObject: TypeAlias = ssl.SSLObject | ssl.SSLSocket
 
 
 def check_peer(tls: TlsObject) -> None:
-    """Raise UntrustedCertificate if we refuse the other side, although the handshake succeeded."""
+    """Raise UntrustedCertificate if the other side's certificate fails this additional check."""
     if _matches_only_by_common_name(tls):
         raise UntrustedCertificate(HOST_MISMATCH)
 

@@ -1,7 +1,9 @@
 """Writes directly to a socket, without waiting for the reactor.
 
-A TCP transport keeps what is written until the next poll, which comes after the leader has synced
-its log. The followers would begin their syncs only then, so a lone write would wait for two syncs.
+Twisted's TCP transport buffers a write until the reactor's next iteration. On a Raft leader, that
+iteration comes only after the leader has synced its log to disk. The followers would get the new
+entries, and begin their own syncs, only then. A client's write would thus wait for two syncs in a
+row. Sending immediately lets the leader and the followers sync in parallel.
 """
 
 from __future__ import annotations
@@ -14,7 +16,10 @@ from zope.interface import implementer
 
 
 def plain_socket(transport: object) -> socket.socket | None:
-    """Return the socket of a TCP transport; None with TLS, or if a send could block."""
+    """Return the socket of a TCP transport.
+
+    Return None if the transport has no plain socket, as with TLS, or if the socket is blocking.
+    """
     handle = transport.getHandle() if ISystemHandle.providedBy(transport) else None
     return handle if isinstance(handle, socket.socket) and handle.gettimeout() == 0 else None
 
@@ -36,7 +41,7 @@ class PromptWriter:
         self._is_producer_paused = False
 
     def write(self, data: bytes) -> None:
-        """Send data after all earlier data."""
+        """Send data at once if possible. If there is a backlog, append the data to it."""
         if not self._backlog_bytes:
             try:
                 sent_bytes = self._socket.send(data)
@@ -62,7 +67,7 @@ class PromptWriter:
         self._is_producer_paused = False
 
     def resumeProducing(self) -> None:
-        """Write directly again: the transport has sent the backlog."""
+        """Go back to direct writes. The transport calls this when it has sent the backlog."""
         if not self._backlog_bytes:
             return  # The transport also calls a pull producer when it is registered.
         self._backlog_bytes = 0
