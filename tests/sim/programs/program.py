@@ -214,7 +214,7 @@ class Program:
         refusal = call.error.__cause__
         if not (isinstance(call.error, OutcomeUnknown) and isinstance(refusal, ErrorResponse)):
             return False
-        if isinstance(refusal, Unauthorized):  # The token was revoked between the attempts.
+        if refusal.problem.status == 401:  # The call has used a revoked token.
             return Unauthorized in refusals
         code = refusal.problem.code
         return (code == "not_kept" and NotKept in refusals) or (code == "store_full" and self._may_be_full)
