@@ -212,6 +212,16 @@ def test_a_restore_reads_a_pipe_and_checks_it_first(
     assert [seen.body for seen in network.seen] == [BACKUP]
 
 
+def test_an_empty_pipe_is_not_called_a_damaged_backup(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pipe_in(monkeypatch, b"")
+    refused = cloudctl("restore", "-", "--yes")
+    assert refused.status == 1
+    assert "stdin is empty" in refused.err and "damaged" not in refused.err
+    assert network.seen == []
+
+
 def test_a_restore_in_a_script_needs_the_option_yes(
     network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
