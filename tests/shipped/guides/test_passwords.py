@@ -176,6 +176,15 @@ def lose_all_nodes_and_rebuild(reader: Reader, cluster: Cluster) -> None:
     assert "These tokens work again: ann, backup, pipeline, shop." in reader.follow_production("age --decrypt")
 
 
+def change_the_user_and_the_password(reader: Reader) -> None:
+    """The file must change the key that ``put`` has written, and not add a second one beside it."""
+    (reader.folder / "secrets.yaml").write_text(reader.read("correct horse").block.text)
+    preview = reader.run(f"{reader.read('apply secrets.yaml').block.text.strip()} --yes")
+    assert "~ secrets/shop/db/password" in preview and "0 deleted" in preview
+    assert "horse" not in preview and MARKER not in preview
+    assert reader.run("cloudctl get secrets/shop/db/password").strip() == "correct horse #2"
+
+
 def test_a_password_goes_through_a_leak_a_total_loss_and_a_rebuild(tmp_path: Path) -> None:
     assert {each.block.mark for each in document.examples(GUIDE)} == {"passwords"}
     with cluster_from_init(tmp_path) as (cluster, _), closing(Terminal(tmp_path, ())) as terminal:
@@ -194,4 +203,5 @@ def test_a_password_goes_through_a_leak_a_total_loss_and_a_rebuild(tmp_path: Pat
             assert reader.settings_in_use() == {f"db2:{FRESH}"}
             run_the_pipeline(reader, pipeline, "db3")
             assert reader.settings_in_use() == {f"db3:{FRESH}"}
+        change_the_user_and_the_password(reader)
         assert reader.unread == []
