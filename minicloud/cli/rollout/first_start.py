@@ -1,25 +1,27 @@
 """Chooses the settings of an instance's first process. No I/O.
 
 An *instance* is one ``cloudctl run``. It watches each new process of its program for some time,
-which is a *trial*. The process and its settings have *passed* if it is still healthy at the end.
+which is a *trial*. The process and its settings have *passed* if it is still healthy at the end. A
+trial is *interrupted* if cloudctl itself is stopped or killed during it.
 
-Earlier settings can come from two places. "The cache" is this instance's file. "The history" means
-settings that have passed on another instance, which we read from the cluster's history. The first
-row that fits applies:
+The instance can fall back on earlier settings from two sources. "The cache" is this instance's
+cache file. "The history" means settings that have passed on another instance, which we read from
+the cluster's history. The first of these rules that matches applies:
 
-==============================  ===============  ==============================
-the newest settings             it starts with   it can roll back to
-==============================  ===============  ==============================
-have passed, here or elsewhere  the newest       the cache, or else the history
-were interrupted three times    the earlier      the history, or else the cache
-have failed elsewhere           the history      the same
-any other                       the newest       the history, or else the cache
-==============================  ===============  ==============================
+1. If the newest settings have passed, here or elsewhere, start with them. The fallback is the
+   cache, or else the history.
+2. If three trials of the newest settings were interrupted, start with the fallback. It is the
+   history, or else the cache.
+3. If the newest settings have failed on another instance, start with the history, which is also the
+   fallback.
+4. Otherwise, start with the newest settings. The fallback is the history, or else the cache.
 
-If the settings in the middle column do not exist, the instance starts with the newest settings.
+If rule 2 or 3 finds no earlier settings to start with, the instance starts with the newest
+settings.
 
-Why not always start with settings that have passed? The program may crash with them some time after
-the trial. All instances would then keep restarting, and the change that fixes it would never be tried.
+It might seem safer to always start with settings that have passed. But the program may crash with
+those settings some time after its trial. All instances would then keep restarting with them, and a
+change that fixes the crash would never be tried.
 """
 
 from __future__ import annotations
@@ -52,7 +54,9 @@ def plan_first_start(
     passed_elsewhere: Sequence[SettingsVersion],
     others: Others,
 ) -> FirstStart:
-    """Apply the table above. ``passed_elsewhere`` are the settings from the history, the latest first."""
+    """Apply the rules in the module docstring. ``passed_elsewhere`` are the settings from the
+    history, the latest first.
+    """
     has_passed = others.have_passed or newest == cached or newest in passed_elsewhere
     from_history = next((settings for settings in passed_elsewhere if settings != newest), None)
     from_cache = None if cached == newest else cached

@@ -25,14 +25,17 @@ if TYPE_CHECKING:
     from minicloud.client import Item
 
 RECORD_TTL_S = 60.0
-"""A record outlasts its process by this time. That is longer than a service manager needs for a
-restart, so the other instances see no gap between the old process and the new one."""
+"""The TTL of a record. It is longer than a service manager needs to restart ``cloudctl``, so the
+old record is still there when the new one appears.
+"""
 
 RECORD_EVERY_S = 10.0
 """How often an instance writes its record while nothing changes."""
 
 MAX_RECORD_NAMES = 50
-"""The most names of variables that a record lists. The limit keeps the listing of a large service small."""
+"""The maximum number of variable names in a record. The limit keeps the listing of a large service
+small.
+"""
 
 MAX_REASON_CHARACTERS = 500
 """A longer reason is cut. The log of the instance has the whole text."""
@@ -50,7 +53,7 @@ class InstanceState(StrEnum):
     CURRENT = "current"
     """The process runs with the newest settings, and has passed its trial."""
     WAITING = "waiting"
-    """The process serves with earlier settings, and the instance waits for its turn."""
+    """The process serves with earlier settings, and the instance waits for its turn to restart."""
     FAILED = "failed"
     """The trial of the newest settings has failed, so the process serves with earlier ones."""
     REFUSED = "refused"
@@ -91,7 +94,9 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     """How many variables differ in all."""
     has_failed: bool = False
     """True if the newest settings have failed their trial here, are invalid, or run in a process
-    that is unhealthy. It is already true while the rollback is in its own trial."""
+    that is unhealthy. It becomes true as soon as the trial fails, even before the process with the
+    earlier settings has passed.
+    """
     reason: str = ""
     """Why the settings have failed, or why the instance waits, is down or has stopped."""
     has_ended: bool = False

@@ -21,7 +21,9 @@ _Content = TypeVar("_Content")
 
 
 class Trouble:
-    """Logs one warning for a series of failed requests. A success ends the series."""
+    """Logs one warning for a series of failed requests, instead of one for each failure. A
+    successful request ends the series.
+    """
 
     def __init__(self, description: str) -> None:
         self._description = description
@@ -34,7 +36,7 @@ class Trouble:
             output.write_message(f"cloudctl: Warning: {self._description}: {printable(str(error))}")
 
     def end(self) -> None:
-        """Take note that the request has succeeded."""
+        """Record that a request has succeeded, so that the next failure is logged again."""
         self._has_warned = False
 
 
@@ -50,7 +52,7 @@ class RepeatedWrite(Generic[_Content]):
         self._trouble = Trouble(trouble)
         self._writing: Task[None] | None = None
         self._content: _Content | None = None
-        """The content of the last call."""
+        """The content that was passed to the latest call of ``write``."""
         self._has_ended = False
         """Whether a call with that content has ended."""
         self._has_succeeded = False

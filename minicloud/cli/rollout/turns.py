@@ -1,4 +1,6 @@
-"""The lock with which the instances of a service take turns, so that only one restarts at a time."""
+"""The lock with which the instances of a service take turns, so that only one restarts at a time.
+An *instance* is one ``cloudctl run``.
+"""
 
 from __future__ import annotations
 
