@@ -190,7 +190,7 @@ def paths_of(stage):
     """Return the files and folders of tests that a stage names."""
     text = (TOP / ".ci/stages.sh").read_text(encoding="utf-8")
     body = text.partition(f"\nstage_{stage}() {{\n")[2].partition("\n}\n")[0]
-    paths = [TOP / path for path in in_stages(" ".join(re.findall(r"\btests/\S+", body)))]
+    paths = [TOP / path for path in in_stages(" ".join(re.findall(r"\btests/[^\s:]+", body)))]
     assert paths
     return paths
 
