@@ -6,8 +6,8 @@ the driver's loop that saves, sends and applies entries, see :mod:`minicloud.nod
 =============================  ==================  ===============================================
 trouble                        the node            why
 =============================  ==================  ===============================================
-the disk is full, or the       pauses and retries  nothing was changed, and the problem may end
-files are unreachable
+the disk is full               pauses and retries  nothing was changed, and the problem may end
+the files are unreachable      pauses and retries  the same
 a file is gone or replaced     halts for good      a restart would lack the file, so the node's
                                                    memory may be the last copy of the data
 a write or a sync has failed   exits               nobody knows what is on the disk
@@ -148,7 +148,7 @@ class DiskTrouble:
         if path := self._driver.storage.lost_file():
             problem = (
                 f"The data of this node is lost: {path} was deleted, moved or replaced. "
-                "It serves only reads with ?stale. If a majority has lost its data, "
+                "This node serves only reads with ?stale. If a majority has lost its data, "
                 "first save the keys from memory: cloudctl backup --stale FILE. Then restart this node."
             )
             _log.error("{problem}", problem=problem)

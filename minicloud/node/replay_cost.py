@@ -1,10 +1,13 @@
-"""Estimates how long a restart would replay the log, and detects the end of a burst of writes.
+"""Estimates how long a restart would take to replay the log, and detects the end of a burst of writes.
 
-The cost of a replay is counted in bytes of log. An entry that changes many keys, such as a part of
-an import or the deletion of a prefix, costs more than its size: each key counts like an entry.
+The cost of a replay is counted in bytes of log. Some entries change many keys, such as a part of
+an import or the deletion of a prefix. They take longer to replay than their size suggests, so we
+add the cost of one small entry for each key.
 
-A busy node lets that cost grow to a sizeable fraction of its store's size, because snapshots slow
-down its writes. When the writes end, the long log could stay for months, and be replayed at each
+A snapshot replaces the log, and so resets the cost to zero. But it also slows down the writes. So a
+busy node waits until the cost is a sizeable fraction of the size of its store.
+
+When the writes end, the long log could stay for months, and be replayed at each
 start. So a node takes a snapshot once a *burst*, a period of heavy writing, is over. Each burst is
 measured separately. A slow trickle of writes therefore never causes such a snapshot, however long
 the trickle lasts and however large its values are.
@@ -38,7 +41,10 @@ long import are shorter."""
 
 
 class ReplayCost:
-    """Tracks the replay cost of the entries that a node applies, including those at its start."""
+    """Tracks the replay cost of the entries that a node applies.
+
+    That includes the entries that the node replays from its log when it starts.
+    """
 
     def __init__(self, log: RaftLog, applied_index: int, now: float) -> None:
         self._log = log
@@ -60,7 +66,7 @@ class ReplayCost:
         return self._extra_bytes - self._covered_extra_bytes
 
     def add_keys(self, count: int) -> None:
-        """Record that applied entries have changed ``count`` keys beyond one key per entry."""
+        """Add the cost of ``count`` additional keys. An entry that changes 100 keys has 99 of them."""
         self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
 
     def cover(self, applied_index: int) -> None:

@@ -8,7 +8,7 @@ The data folder::
     lock                     locked while a process uses the folder
     identity.json            cluster id, node id, and a random id of this folder; written last when the folder is created
     hard_state               term and vote
-    extent.record            how far the other files have reached, so that a start notices if the newest data is gone
+    extent.record            names the newest data, so that a starting node notices if that data is gone
     log/<number>.log         segments of the log; those in use have consecutive numbers
     snapshots/<index>-<term>.snapshot
     <name>.record            small facts to remember, see :mod:`minicloud.storage.records`

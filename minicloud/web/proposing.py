@@ -70,8 +70,8 @@ def on_leader(
     """Decorate a route's coroutine so that a NotLeader error sends the whole request to the leader.
 
     The leader then runs the coroutine from the beginning, which would repeat any change that has
-    been made already. So once the coroutine has changed anything, it must not raise NotLeader. It
-    must raise a Problem that says what was done instead (see ``Problem.amended``).
+    been made already. So once the coroutine has changed anything, it must not raise NotLeader. Instead,
+    it must raise a Problem that says what has been done (see ``Problem.amended``).
 
     PUT and DELETE of a key use ``propose`` instead of this decorator, because ``propose`` is
     faster.

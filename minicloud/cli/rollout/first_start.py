@@ -1,23 +1,20 @@
 """Chooses the settings of an instance's first process. No I/O.
 
-An *instance* is one ``cloudctl run``. It watches each new process of its program for some time,
-which is a *trial*. The process and its settings have *passed* if it is still healthy at the end. A
+An *instance* is one ``cloudctl run``. Each new process of its program begins with a *trial* of some
+seconds. If the process is still healthy after that, both it and its settings have *passed*. A
 trial is *interrupted* if cloudctl itself is stopped or killed during it.
 
-The instance can fall back on earlier settings from two sources. "The cache" is this instance's
-cache file. "The history" means settings that have passed on another instance, which we read from
-the cluster's history. The first of these rules that matches applies:
+A new instance normally starts with the newest settings. It starts with *earlier* settings instead if
+the newest have passed nowhere, and one of these is true:
 
-1. If the newest settings have passed, here or elsewhere, start with them. The fallback is the
-   cache, or else the history.
-2. If three trials of the newest settings were interrupted, start with the fallback. It is the
-   history, or else the cache.
-3. If the newest settings have failed on another instance, start with the history, which is also the
-   fallback.
-4. Otherwise, start with the newest settings. The fallback is the history, or else the cache.
+- Three trials of the newest settings were interrupted.
+- The newest settings have failed on another instance. This rule applies only if the earlier
+  settings come from the history.
 
-If rule 2 or 3 finds no earlier settings to start with, the instance starts with the newest
-settings.
+The earlier settings are also what the instance rolls back to. They have two possible sources: the
+instance's own cache file, and the cluster's history, from which we read settings that have passed
+on another instance. We prefer the history, because the cache may be old. But if the newest settings
+have passed somewhere, only this machine can be the problem, so we prefer its own cache.
 
 It might seem safer to always start with settings that have passed. But the program may crash with
 those settings some time after its trial. All instances would then keep restarting with them, and a

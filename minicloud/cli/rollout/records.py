@@ -1,7 +1,7 @@
 """The record that each instance publishes about itself. No I/O.
 
-An *instance* is one ``cloudctl run``. It watches each new process of its program for some time,
-which is a *trial*. The process and its settings have *passed* if it is still healthy at the end.
+An *instance* is one ``cloudctl run``. Each new process of its program begins with a *trial* of some
+seconds. If the process is still healthy after that, both it and its settings have *passed*.
 
 A record is a JSON key with a TTL. Settings may be secret, so a record never contains their values,
 not even as a hash::

@@ -14,7 +14,9 @@ the messages about keys that the undo cannot take back.
 An undo does not change every key that it finds. These terms say why:
 
 - A key is *in use* if it now has a TTL or a lease, or is a lock. No undo changes such a key.
-- A key is *left out* if the undo should change it but must not, for example because somebody else
-  has changed it since. Such a key fails the undo, unless the undo is partial.
-- A key is *skipped* if the undo of a prefix finds it in use. A skipped key does not fail the undo.
+- A key is *left out* if the user has asked to undo it, but that is not safe. For example, somebody
+  else has changed the key since. Then the whole undo fails, unless the user has allowed a partial
+  undo.
+- A key is *skipped* if it is in use and merely lies under the prefix of an undo. That is harmless:
+  the undo goes on without the key.
 """
