@@ -63,6 +63,12 @@ def test_a_failure_beside_a_success_is_not_blamed_on_the_change(records: Records
     assert "They have passed on 1. Look at the log of a failed instance" in cloudctl("rollout", "shop").err
 
 
+def test_a_rollback_that_is_still_on_trial_is_named(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "on_trial", **FAILED)
+    done = cloudctl("rollout", "shop")
+    assert (done.status, done.out.decode().splitlines()[1].split("\t")[2]) == (4, "rolling back")
+
+
 def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
     records.now("web1", "failed", **FAILED)
     records.now("web2", "dancing")
