@@ -1,9 +1,38 @@
-"""``cloudctl`` finds the secrets in the table of examples that it shares with the dashboard."""
+"""``cloudctl`` and the dashboard find the secrets in the table of examples that they share.
+
+The dashboard's ``secrets.js`` has only pure functions, so Node.js runs it without a browser.
+"""
+
+import json
+import shutil
+import subprocess
+from typing import Any
 
 import pytest
 
 from minicloud.cli.display.secret_patterns import is_secret_key, secrets_in
+from tests.support.processes import START_LIMIT_S, TOP
 from tests.support.secret_examples import PLAIN_KEYS, SECRET_KEYS, VALUES, MarkedValue
+
+FOR_NODE_18 = "Array.prototype.toSorted ??= function (compare) { return [...this].sort(compare); };"
+"""Browsers have this method, but Debian 12's Node.js does not."""
+
+
+def evaluate(expression: str) -> Any:
+    """Return the value of a JavaScript expression that uses the functions of ``secrets.js``."""
+    if shutil.which("node") is None:
+        pytest.skip("Node.js is not installed")
+    rules = (TOP / "static/values/secrets.js").read_text(encoding="utf-8")
+    done = subprocess.run(
+        ["node", "--input-type=module"],
+        input=f"{FOR_NODE_18}\n{rules}\nconsole.log(JSON.stringify({expression}));",
+        capture_output=True,
+        encoding="utf-8",
+        timeout=START_LIMIT_S,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
 
 
 def test_names_that_suggest_a_secret() -> None:
@@ -13,3 +42,15 @@ def test_names_that_suggest_a_secret() -> None:
 @pytest.mark.parametrize("example", VALUES, ids=lambda example: example.text)
 def test_secret_parts_of_a_value(example: MarkedValue) -> None:
     assert example.marked_at(secrets_in(example.key, example.text)) == example.value
+
+
+def test_names_that_suggest_a_secret_in_the_dashboard() -> None:
+    keys = json.dumps(SECRET_KEYS + PLAIN_KEYS)
+    assert evaluate(f"{keys}.filter(isSecretKey)") == SECRET_KEYS
+
+
+def test_secret_parts_of_values_in_the_dashboard() -> None:
+    stored = json.dumps([[example.key, example.text] for example in VALUES])
+    found = evaluate(f"{stored}.map(([key, text]) => secretsIn(key, text))")
+    for example, parts in zip(VALUES, found, strict=True):
+        assert example.marked_at([(part["start"], part["end"]) for part in parts]) == example.value
