@@ -133,7 +133,8 @@ def run_commands(engine: Engine, commands: str, folder: Path = TOP) -> None:
     engine.set(COMPOSE_PROJECT_NAME=engine.project)
     docker = "" if engine.name == "docker" else 'docker() { shift; podman-compose "$@"; }; '
     for command in commands.splitlines():
-        if engine.name == "podman" and "--wait" in command:  # without systemd, it runs no health checks by itself
+        waits_for_health = command.startswith("docker compose up") and "--wait" in command
+        if engine.name == "podman" and waits_for_health:  # without systemd, it runs no health checks by itself
             run_commands(engine, command.replace("--wait", "-d"), folder)
             wait_healthy(engine, engine.containers())
             continue
