@@ -70,8 +70,8 @@ def on_leader(
     """Decorate a route's coroutine so that a NotLeader error sends the whole request to the leader.
 
     The leader then runs the coroutine from the beginning, which would repeat any change that has
-    been made already. So once the coroutine has changed anything, it must not raise NotLeader. Instead,
-    it must raise a Problem that says what has been done (see ``Problem.amended``).
+    been made already. So once the coroutine has changed anything, it must not raise NotLeader.
+    Instead, it must raise a Problem that says what has been done (see ``Problem.amended``).
 
     PUT and DELETE of a key use ``propose`` instead of this decorator, because ``propose`` is
     faster.
@@ -90,8 +90,8 @@ async def catch_up_as_leader(site: Site, timeout_s: float) -> None:
 
     Raises NotLeader if another node is the leader.
     """
-    if (leader := site.forwarder.other_leader()) is not None:
-        raise NotLeader(leader)
+    if site.node.follows_another_node:
+        raise NotLeader(site.node.leader)
     # If this process was just paused, the request may be old: its client may have given up long
     # ago. Carrying it out now could overwrite newer writes, so ``check_age`` raises in that case.
     site.node.check_age()
