@@ -1,4 +1,4 @@
-"""Records a release: ``python -m tests.releases 0.7``. Add its commit to ``RELEASES`` first.
+"""Records a release: ``python -m tests.releases 0.8``. Add its commit to ``RELEASES`` first.
 
 It runs the release from git's history, and writes these files to ``kept/<release>/``. Never change them afterwards.
 
@@ -9,7 +9,7 @@ It runs the release from git's history, and writes these files to ``kept/<releas
     tokens.json                the secrets of the tokens that have read prefixes, or make backups
     history.json               the history that the release showed after it had opened that folder
     run.cache                  a cache of ``cloudctl run``
-    rollout_keys.json          the keys of ``run --rolling``, with one instance that has failed and one that is down
+    rollout_keys.json          the records and reports of ``run --service``, with one instance that has failed and one that is down
 
 The snapshot and the log each end with an unfinished ``forget``. This program fits the newest release. An earlier one was recorded
 by the program of its time, and has fewer files.

@@ -1,4 +1,4 @@
-"""Records what ``cloudctl run`` of a release writes: its cache, and the keys of ``--rolling``."""
+"""Records what ``cloudctl run`` of a release writes: its cache, and the keys of ``--service``."""
 
 from __future__ import annotations
 
@@ -26,8 +26,9 @@ def record_rollout(source: Path, folder: Path, kept: Path) -> None:
             kv.put(key, value)
 
         def start(name: str) -> Path:
-            arguments = ("shop/", "--cache", "cache", "--rolling", LOCK, "--rollback", "3s")
-            stack.enter_context(service_in(folder / name, *arguments, MINICLOUD_SERVER=server, PYTHONPATH=str(source)))
+            arguments = ("shop/", "--cache", "cache", "--service", "shop", "--rollback", "3s")
+            variables = {"MINICLOUD_SERVER": server, "PYTHONPATH": str(source)}
+            stack.enter_context(service_in(folder / name, *arguments, **variables))
             return folder / name
 
         def wait_for_reports(*states: bytes) -> None:
@@ -36,14 +37,20 @@ def record_rollout(source: Path, folder: Path, kept: Path) -> None:
 
             wait_for(lambda: found() == list(states), f"the reports {states}", START_LIMIT_S)
 
+        def recorded_states() -> list[str]:
+            return sorted(json.loads(item.value)["state"] for item in kv.list(f"{LOCK}/instances/"))
+
         cache = start("failed") / "cache"
         wait_for(cache.exists, "the cache", START_LIMIT_S)
         shutil.copy(cache, kept / "run.cache")
         kv.put("shop/exit", "yes")
         wait_for_reports(b"failed")
         wait_for(lambda: LOCK not in kv, "the rollback has passed", START_LIMIT_S)
+        (folder / "down").mkdir()
+        (folder / "down" / "broken").touch()  # This program fails with any settings.
         start("down")
         wait_for_reports(b"down", b"failed")
+        wait_for(lambda: recorded_states() == ["down", "failed"], "both records", START_LIMIT_S)
         keys = [item.document for item in kv.list("rollout/")]
-    text = json.dumps(keys, indent=1).replace(f"{platform.node()}-", "web-")
+    text = json.dumps(keys, indent=1).replace(platform.node(), "web")
     (kept / "rollout_keys.json").write_text(text + "\n", encoding="ascii")

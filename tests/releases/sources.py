@@ -17,6 +17,7 @@ RELEASES = {
     "0.5": "9210038a",
     "0.6": "c7ae63ae",
     "0.7": "683d0d72",
+    "0.8": "058a6689",
 }
 """The commit of each release."""
 

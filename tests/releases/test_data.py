@@ -32,7 +32,12 @@ RECORDED_RULES = {
     "snapshot/secret/": 1000,
 }
 
-RULES = {"format-8": {"": 10, "log/run/": 2, "snapshot/run/": 2}, "0.6": RECORDED_RULES, "0.7": RECORDED_RULES}
+RULES = {
+    "format-8": {"": 10, "log/run/": 2, "snapshot/run/": 2},
+    "0.6": RECORDED_RULES,
+    "0.7": RECORDED_RULES,
+    "0.8": RECORDED_RULES,
+}
 """How many versions each prefix keeps, in the recordings that have a full backup."""
 
 

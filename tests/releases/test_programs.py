@@ -13,7 +13,16 @@ from tests.support.processes import CLOUDCTL, run
 
 pytestmark = pytest.mark.thorough
 
-PRINTED = {"0.1": r"blue, at revision \d+\n", "0.2": r"b'red'\n", "0.3": "", "0.4": "", "0.5": "", "0.6": "", "0.7": ""}
+PRINTED = {
+    "0.1": r"blue, at revision \d+\n",
+    "0.2": r"b'red'\n",
+    "0.3": "",
+    "0.4": "",
+    "0.5": "",
+    "0.6": "",
+    "0.7": "",
+    "0.8": "",
+}
 
 KEYS = 313
 """More than the first page of a listing."""
