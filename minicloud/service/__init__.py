@@ -4,8 +4,9 @@
 - ``node_service`` starts and stops a whole node, and ``assembly`` creates its components.
 - ``ports`` binds the ports before the data folder is opened.
 - ``process`` handles signals and moves the process to the background.
-- ``resources`` measures and limits open files, memory and disk space.
+- ``open_files`` and ``memory_limit`` find the limits of the process.
+- ``resources`` measures the use of memory and disk space, and ``reactor_lag`` measures stalls.
 - ``event_loop`` makes each iteration of the reactor cheaper.
-- ``logs`` writes the log.
+- ``logs`` formats the log, and ``log_sinks`` writes it.
 - ``health`` is the health check for containers.
 """

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from attrs import frozen
 
 from minicloud.config.settings import DEFAULT_MAX_VALUE_BYTES
-from minicloud.service.resources import allowance
+from minicloud.service.open_files import allowance
 
 NICENESS = 5
 """The flood has a lower priority than the nodes, so that it does not take their processor time."""

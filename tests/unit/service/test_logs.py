@@ -9,7 +9,8 @@ from twisted.internet.error import ConnectionRefusedError
 from twisted.logger import Logger, LogLevel, LogPublisher
 from twisted.python.failure import Failure
 
-from minicloud.service.logs import LineObserver, PatientLogFile
+from minicloud.service.log_sinks import PatientLogFile
+from minicloud.service.logs import LineObserver
 from minicloud.storage.errors import FolderInUse
 
 

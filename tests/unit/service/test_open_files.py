@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.service import resources
-from minicloud.service.resources import OTHER_FILES, WANTED_FILES, allowance
+from minicloud.service import open_files
+from minicloud.service.open_files import OTHER_FILES, WANTED_FILES, allowance
 from tests.support.cluster import nodes_in
 from tests.support.plain_http import Connection, NoResponse, NotSent, Request
 from tests.support.processes import TWISTD
@@ -21,7 +21,7 @@ def allowed(soft: int, hard: int) -> tuple[int, int, int]:
     code = (
         "import resource\n"
         f"resource.setrlimit(resource.RLIMIT_NOFILE, ({soft}, {hard}))\n"
-        "from minicloud.service.resources import allowance\n"
+        "from minicloud.service.open_files import allowance\n"
         "found = allowance()\n"
         "print(found.clients, found.forwards, resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
     )
@@ -47,8 +47,8 @@ def test_a_small_limit_reserves_files_for_storage_and_peers() -> None:
 
 
 def test_a_system_without_limits_allows_the_default_number(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(resources, "resource", None)
-    assert allowance().clients < resources.FILES_WITHOUT_LIMIT < WANTED_FILES
+    monkeypatch.setattr(open_files, "resource", None)
+    assert allowance().clients < open_files.FILES_WITHOUT_LIMIT < WANTED_FILES
 
 
 @pytest.mark.thorough
