@@ -1,10 +1,6 @@
 """Chooses the settings of an instance's first process. No I/O.
 
-An *instance* is one ``cloudctl run``. Each new process of its program begins with a *trial* of some
-seconds. If the process is still healthy after that, both it and its settings have *passed*. A
-trial is *interrupted* if cloudctl itself is stopped or killed during it.
-
-A new instance normally starts with the newest settings. It starts with *earlier* settings instead if
+A new instance normally starts with the newest settings. It starts with earlier settings instead if
 the newest have passed nowhere, and one of these is true:
 
 - Three trials of the newest settings were interrupted.

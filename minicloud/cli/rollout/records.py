@@ -1,8 +1,5 @@
 """The record that each instance publishes about itself. No I/O.
 
-An *instance* is one ``cloudctl run``. Each new process of its program begins with a *trial* of some
-seconds. If the process is still healthy after that, both it and its settings have *passed*.
-
 A record is a JSON key with a TTL. Settings may be secret, so a record never contains their values,
 not even as a hash::
 

@@ -1,6 +1,4 @@
-"""The lock with which the instances of a service take turns, so that only one restarts at a time.
-An *instance* is one ``cloudctl run``.
-"""
+"""The lock with which the instances of a service take turns to restart."""
 
 from __future__ import annotations
 
