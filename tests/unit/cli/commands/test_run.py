@@ -40,7 +40,9 @@ def listing(**values: str):
     [
         (("shop/",), "give the command to run after --"),
         (PROGRAM, "Missing argument"),
-        (("shop", *PROGRAM), "must end with /"),
+        (("shop", *PROGRAM), "must end with /, and 'shop' does not. Did you mean 'shop/'?"),
+        (("shared/", "shop", *PROGRAM), "Did you mean 'shop/'?"),
+        (("shop", "env"), "Did you mean 'shop/'?"),
         (("", *PROGRAM), "must end with /"),
         (("shop/", "env"), "Put -- before the command"),
         (("shop/", "shop/", *PROGRAM), "given twice"),
