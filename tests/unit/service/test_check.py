@@ -1,0 +1,96 @@
+"""``twistd minicloud --check``. The test of the production guide runs it beside a real node."""
+
+import io
+import os
+import socket
+import sys
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+from twisted.scripts.twistd import ServerOptions
+
+from tests.support.certificates import Authority
+
+CONFIG = """\
+node_id: node1
+listen_addr: 127.0.0.1:9001
+auth_token_file: token
+tls:
+  cert: ca-localhost.pem
+  key: ca-localhost-key.pem
+  peer_cert: ca-node1.pem
+  peer_key: ca-node1-key.pem
+  peer_ca: ca.pem
+"""
+
+
+@pytest.fixture(autouse=True)
+def authority(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Authority:
+    """Fill the working folder with a valid config and its files, and return their CA."""
+    monkeypatch.chdir(tmp_path)
+    for name in list(os.environ):
+        if name.startswith(("MINICLOUD_", "AUTH_TOKEN")):
+            monkeypatch.delenv(name)
+    Path("node.yaml").write_text(CONFIG)
+    Path("token").write_text("hush-hush")
+    authority = Authority(tmp_path)
+    authority.issue("localhost")
+    authority.issue("node1")
+    return authority
+
+
+def check(*twistd_options: str, config: str = "node.yaml") -> tuple[object, str]:
+    """Return the exit status and the messages."""
+    with patch.object(sys, "__stderr__", io.StringIO()) as stderr, pytest.raises(SystemExit) as ended:
+        ServerOptions().parseOptions([*twistd_options, "minicloud", "--config", config, "--check"])
+    return ended.value.code, stderr.getvalue()
+
+
+def test_a_valid_config_is_named_although_its_port_is_taken(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        Path("node.yaml").write_text(f"{CONFIG}raft_addr: {address}\n")
+        assert check() == (0, f"minicloud: {tmp_path / 'node.yaml'}: the config of node node1 is valid\n")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="twistd has no pid file on Windows")
+@pytest.mark.parametrize("pid", [os.getppid(), 2**30], ids=["running", "stale"])
+def test_no_data_folder_log_file_or_pid_file_is_touched(tmp_path: Path, pid: int) -> None:
+    Path("node.pid").write_text(str(pid))
+    before = {path: path.stat().st_mtime_ns for path in tmp_path.iterdir()}
+    status, _ = check("--pidfile", "node.pid", "--logfile", "node.log")
+    assert status == 0
+    assert {path: path.stat().st_mtime_ns for path in tmp_path.iterdir()} == before
+
+
+@pytest.mark.parametrize("file", ["node.yaml", "token", "ca-localhost-key.pem", "ca-node1.pem", "ca.pem"])
+def test_a_file_that_would_stop_a_start_is_named(file: str) -> None:
+    Path(file).write_text("")
+    status, messages = check()
+    assert status == 1
+    assert file in messages
+
+
+@pytest.mark.parametrize("name", ["localhost", "node1"])
+@pytest.mark.parametrize(("days", "expected", "warning"), [(3, 0, "expires on"), (-3, 1, "has expired on")])
+def test_a_certificate_warns_before_its_end_and_fails_after_it(
+    authority: Authority, name: str, days: int, expected: int, warning: str
+) -> None:
+    authority.issue(name, until=datetime.now(UTC) + timedelta(days=days))
+    status, messages = check()
+    assert status == expected
+    assert warning in messages
+
+
+def test_a_certificate_for_another_host_gets_the_warning_of_a_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MINICLOUD_LISTEN_ADDR", "127.0.0.7:9001")
+    status, messages = check()
+    assert status == 0
+    assert "does not name 127.0.0.7" in messages
+
+
+def test_a_shipped_example_does_not_pass_for_the_config_of_the_user() -> None:
+    _, messages = check(config="configs/node1.yaml")
+    assert "uses the shipped example" in messages
