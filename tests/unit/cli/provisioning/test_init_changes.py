@@ -186,6 +186,14 @@ def test_the_settings_and_comments_of_the_user_stay(init: Init, encoding: str, n
     ]
 
 
+@pytest.mark.parametrize("balancer", ["https://kv.example.com", "https://not-an-alias:8443"])
+@pytest.mark.parametrize("node", ["", "https://10.0.0.3:9001"])
+def test_init_says_that_it_leaves_a_load_balancer(init: Init, cloudctl: Cloudctl, balancer: str, node: str) -> None:
+    assert cloudctl("init", "prod", "--move", "node2=10.0.0.8").err == ""
+    (PROD / "client/servers").write_text(f"{balancer}\n{node}\n")
+    assert f"still lists {balancer}. A load balancer" in cloudctl("init", "prod", "--move", "node3=10.0.0.7").err
+
+
 def test_clients_that_know_only_the_load_balancer_stay_with_it(init: Init) -> None:
     (PROD / "client/servers").write_text("https://kv.example.com\n")
     init("--add", "node4=10.0.0.4")
