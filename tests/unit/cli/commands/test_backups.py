@@ -2,8 +2,11 @@
 
 import hashlib
 import io
+import json
 import os
+import shutil
 import stat
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -191,6 +194,7 @@ def test_a_restore_says_what_it_erases_and_whose_backup_it_is_and_asks(
     assert "Warning: the backup is from another cluster. It is from c, and this is " in refused.err
     assert "The history of all keys is erased, so this cannot be undone." in refused.err
     assert SERVER in refused.err
+    assert "The cluster has 1 key now." in refused.err
     assert "Replace all keys with the 2 keys in this backup from 2026-01-31T12:00:00Z? [y/N]" in refused.err
     assert refused.err.endswith("Nothing was changed.\n")
 
@@ -262,3 +266,78 @@ def test_an_encrypted_file_is_not_called_damaged(
         assert refused.status == 1
         assert "is encrypted with age" in refused.err and "age --decrypt" in refused.err
     assert network.seen == []
+
+
+def test_a_restore_asks_even_if_the_keys_cannot_be_counted(
+    network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network.serve(SERVER, problem(403, "forbidden"), problem(403, "forbidden"), RESTORED)
+    answer(monkeypatch, "y")
+    done = cloudctl("restore", str(file))
+    assert done.status == 0
+    assert "It is not known how many keys" in done.err
+
+
+@pytest.mark.parametrize("line_end", [b"\n", b"\r\n"])
+def test_damage_on_stdin_is_blamed_on_the_pipe_and_not_on_how_the_file_was_saved(
+    cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, line_end: bytes
+) -> None:
+    pipe_in(monkeypatch, DAMAGED.replace(b"\n", line_end))
+    refused = cloudctl("restore", "-", "--yes")
+    assert "The pipe may have changed" in refused.err
+    assert "cloudctl backup" not in refused.err
+
+
+def test_verify_describes_a_backup_and_contacts_no_cluster(network: Network, cloudctl: Cloudctl, file: Path) -> None:
+    network.serve(SERVER, RESTORED)
+    done = cloudctl("restore", str(file), "--verify", "--yes")
+    assert done.out == b"The backup is intact: 2 keys and 0 tokens, made at 2026-01-31T12:00:00Z from cluster c\n"
+    described = json.loads(cloudctl("restore", str(file), "--verify", "-o", "json").out)
+    assert described == {"time": "2026-01-31T12:00:00Z", "cluster_id": "c", "revision": 7, "keys": 2, "tokens": 0}
+    assert cloudctl("restore", str(file), "--verify", "--all").status == 1
+    file.write_bytes(DAMAGED)
+    refused = cloudctl("restore", str(file), "--verify")
+    assert (done.status, refused.status, refused.out, network.seen) == (0, 1, b"", [])
+
+
+@pytest.fixture
+def encrypted_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A backup for ``right.key``, with a name that a shell or a parser of options would misread."""
+    if shutil.which("age") is None:
+        pytest.skip("age is not installed")
+    monkeypatch.chdir(tmp_path)
+    for key in ("right.key", "wrong.key"):
+        subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
+    path = Path("-my $backup; é.age")
+    path.write_bytes(subprocess.check_output(["age", "--encrypt", "--identity", "right.key"], input=BACKUP))
+    return path
+
+
+def test_an_encrypted_backup_is_verified_and_restored(
+    network: Network, cloudctl: Cloudctl, encrypted_file: Path
+) -> None:
+    network.serve(SERVER, RESTORED)
+    arguments = ("--identity", "right.key", "--", str(encrypted_file))
+    assert b"2 keys" in cloudctl("restore", "--verify", *arguments).out
+    assert cloudctl("restore", *arguments).status == 2
+    assert cloudctl("restore", "--yes", *arguments).status == 0
+    assert [seen.body for seen in network.seen] == [BACKUP]
+
+
+@pytest.mark.parametrize(("key", "end"), [("wrong.key", None), ("missing.key", None), ("", None), ("right.key", -9)])
+def test_nothing_is_sent_if_age_fails(
+    network: Network, cloudctl: Cloudctl, encrypted_file: Path, key: str, end: int | None
+) -> None:
+    network.serve(SERVER, RESTORED)
+    encrypted_file.write_bytes(encrypted_file.read_bytes()[:end])
+    refused = cloudctl("restore", "--yes", "--identity", key, "--", str(encrypted_file))
+    assert (refused.status, network.seen) == (1, [])
+    assert "age: error" in refused.err
+    assert refused.err.endswith(f"age could not decrypt {encrypted_file}. Nothing was sent.\n")
+
+
+def test_a_restore_says_that_age_is_missing(cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(file.parent))
+    refused = cloudctl("restore", str(file), "--identity", "backup.key", "--yes")
+    assert refused.status == 1
+    assert "age, which is not on the PATH" in refused.err

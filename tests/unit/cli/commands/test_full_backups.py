@@ -118,3 +118,10 @@ def test_a_restore_that_may_have_let_applications_in_is_not_repeated_silently(
     unknown = cloudctl("restore", backup_with(tmp_path, tokens=[], history_rules=[]), "--all", "--yes")
     assert (unknown.status, len(network.requests())) == (6, 1)
     assert "You can repeat the restore" in unknown.err
+
+
+def test_verify_counts_and_checks_the_tokens_even_without_all(cloudctl: Cloudctl, tmp_path: Path) -> None:
+    file = backup_with(tmp_path, tokens=[saved("shop"), saved("ann")], history_rules=[])
+    assert b"1 key and 2 tokens" in cloudctl("restore", file, "--verify").out
+    file = backup_with(tmp_path, tokens=[{"name": "shop"}], history_rules=[])
+    assert "is damaged at line 1" in cloudctl("restore", file, "--verify").err
