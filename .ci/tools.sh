@@ -106,7 +106,7 @@ need_pip() {
 # and the tools that check the example configs.
 need_programs() {
   need_debian age git curl wget openssl zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
-  need_unpacked promtool=prometheus nginx
+  need_unpacked promtool=prometheus prometheus-node-exporter nginx
 }
 
 # ESLint and tsc. Debian's Node.js is too old for them, so conda-forge's comes first on the PATH.
