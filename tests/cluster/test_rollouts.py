@@ -328,16 +328,42 @@ def test_the_child_has_its_own_grace_after_that_of_the_server(kv: Client, start:
 
 @posix
 @pytest.mark.parametrize("options", [(), HARDLY_WATCHED], ids=["--restart", "--rollback"])
-def test_the_stop_signal_goes_to_the_server_alone_in_a_restart_and_in_a_stop(kv: Client, start: Start, options) -> None:
+@pytest.mark.parametrize("sent", ["SIGTERM", "SIGQUIT"])
+def test_the_stop_signal_goes_to_the_server_alone_in_a_restart_and_in_a_stop(
+    kv: Client, start: Start, options, sent
+) -> None:
     server = python(SERVER_WITH_CHILD.replace("SIGTERM", "SIGQUIT"))
     service = start("one", *options, "--stop-signal", "sigquit", "--grace", "1m", parent=server, WORK_S="0.5")
     service.wait_for_event("started")
     kv.put("shop/host", "db2")
     service.wait_for_start(HOST="db2")
-    service.process.send_signal(signal.SIGTERM)
+    service.process.send_signal(signal.Signals[sent])
     assert service.process.wait(START_LIMIT_S) == 0
     assert service.messages().count("The child is there.") == 2
     assert service.events() == ["started", "stopping", "stopped"] * 2
+
+
+@posix
+def test_sigquit_as_the_stop_signal_does_not_fail_a_trial(kv: Client, start: Start) -> None:
+    server = python(SERVER_WITH_CHILD.replace("SIGTERM", "SIGQUIT"))
+    service = start("one", "--service", "shop", "--rollback", "1h", "--stop-signal", "QUIT", parent=server, WORK_S="0")
+    service.wait_for_event("started")
+    service.process.send_signal(signal.SIGQUIT)
+    assert service.process.wait(START_LIMIT_S) == 0
+    (record,) = [json.loads(item.value) for item in kv.list(f"{LOCK}/instances/")]
+    assert (record["state"], record["has_failed"]) == ("stopped", False)
+
+
+@posix
+def test_sigquit_as_the_stop_signal_also_stops_cloudctl_between_two_processes(kv: Client, start: Start) -> None:
+    server = python(SERVER_WITH_CHILD.replace("SIGTERM", "SIGQUIT"))
+    script = ("sh", "-c", 'test ! -e broken && exec "$@"', "sh", *server)
+    service = passed(start("one", *WATCHED, "--stop-signal", "QUIT", parent=script, WORK_S="0"))
+    (service.folder / "broken").touch()
+    kv.put("shop/host", "db2")
+    service.wait_for_message("Next try in 4s")
+    service.process.send_signal(signal.SIGQUIT)
+    assert service.process.wait(START_LIMIT_S) == 130
 
 
 @posix
