@@ -14,7 +14,8 @@ client, whose reactor runs in a thread. ``interrupts`` lets Ctrl+C stop the call
 ``processes/`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when
 cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load`` runs benchmarks.
 ``settings/`` turns keys into the variables of ``run``. ``rollout/`` restarts the instances of a
-service one at a time when those variables change, and rolls a bad change back.
+service one at a time when those variables change, and rolls a bad change back. ``jitter`` spreads
+the retries of both.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
 ``startup`` speeds up the remaining imports.

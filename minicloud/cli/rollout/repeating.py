@@ -9,13 +9,11 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import Generic, TypeVar
 
+from minicloud.cli import jitter
 from minicloud.cli.display import output
 from minicloud.cli.reactor_thread import Task, now
 from minicloud.client import ClientError
 from minicloud.common.text import printable
-
-RETRY_S = 2.0
-"""The pause after a request has failed."""
 
 _Content = TypeVar("_Content")
 
@@ -88,7 +86,7 @@ class RepeatedWrite(Generic[_Content]):
             writing.result()
         except ClientError as error:
             self._has_succeeded = False
-            self._due_at = now() + RETRY_S
+            self._due_at = now() + jitter.retry_pause_s()
             self._trouble.warn(error)
         else:
             self._has_succeeded = True

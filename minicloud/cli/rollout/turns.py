@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from twisted.internet.task import deferLater
 
+from minicloud.cli import jitter
 from minicloud.cli.reactor_thread import Task, reactor
-from minicloud.cli.rollout.repeating import RETRY_S, Trouble
+from minicloud.cli.rollout.repeating import Trouble
 from minicloud.client import ClientError, TwistedClient, TwistedLock
 
 LOCK_TTL_S = 10.0
@@ -58,4 +59,4 @@ class TurnLock:
                     await lock.lost
             except ClientError as error:
                 self._trouble.warn(error)
-                await deferLater(reactor(), RETRY_S)
+                await deferLater(reactor(), jitter.retry_pause_s())
