@@ -7,16 +7,17 @@ no hooks. As a result, a change is missed if it is reverted between two polls.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from enum import Enum
 
 import msgspec
-from attrs import define, frozen
+from attrs import define
 
 from minicloud.node.node import Node
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.web.events.rates import Newest
-from minicloud.web.limits import KEPT_CHANGES, OUTAGE_MEMORY_S
+from minicloud.web.limits import KEPT_CHANGES
 
 
 class ClusterChange(msgspec.Struct, frozen=True):
@@ -32,41 +33,46 @@ class ClusterChange(msgspec.Struct, frozen=True):
     suffrage: str | None = None
 
 
+class _LeaderContact(Enum):
+    """Whether the leader is in contact with a member. The values are those of ``healthy``."""
+
+    ALIVE = True
+    LOST = False
+    UNKNOWN = None
+
+
 @define
 class _Reachability:
-    """The last known state of one member. A field is None if its value is unknown."""
+    """The last known state of one member.
 
-    healthy: bool | None = None
-    """Whether the leader is in contact with the member."""
-    responds: bool | None = None
-    """Whether the member responds over HTTP."""
+    Each method returns "unreachable" or "reachable" if the member went down or came back.
+    """
 
-    @property
-    def is_down(self) -> bool:
-        return self.healthy is False or self.responds is False
+    contact: _LeaderContact = _LeaderContact.UNKNOWN
+    is_down: bool = False
 
-    def update(self, healthy: bool | None, responds: bool | None) -> str | None:
-        """Record the current state. Return "unreachable" or "reachable" if the member went down or came back, else None.
+    def poll_succeeded(self, contact: _LeaderContact) -> str | None:
+        self.contact = contact
+        return self._change_to(is_down=contact is _LeaderContact.LOST)
 
-        An argument is None if it is unknown.
-        """
-        was_down = self.is_down
-        if responds is None and healthy is not None and healthy is not self.healthy:
-            if self.healthy:
-                was_down = False  # The leader has just lost contact with the member, so this is a new outage.
-            self.responds = None  # Forget the last HTTP poll: ``healthy`` has changed since then.
-        self._store(healthy, responds)
-        if self.is_down == was_down:
+    def poll_failed(self, contact: _LeaderContact) -> str | None:
+        if contact is not _LeaderContact.UNKNOWN:
+            self.contact = contact
+        return self._change_to(is_down=True)
+
+    def not_polled(self, contact: _LeaderContact) -> str | None:
+        if contact in (_LeaderContact.UNKNOWN, self.contact):
             return None
-        return "unreachable" if self.is_down else "reachable"
+        is_new_outage = self.contact is _LeaderContact.ALIVE and contact is _LeaderContact.LOST
+        self.contact = contact
+        change = self._change_to(is_down=contact is _LeaderContact.LOST)
+        return "unreachable" if is_new_outage else change
 
-    def _store(self, healthy: bool | None, responds: bool | None) -> None:
-        if healthy is not None:
-            self.healthy = healthy
-        elif responds:
-            self.healthy = None  # Forget the old ``healthy``: the successful HTTP poll is newer.
-        if responds is not None:
-            self.responds = responds
+    def _change_to(self, *, is_down: bool) -> str | None:
+        if is_down == self.is_down:
+            return None
+        self.is_down = is_down
+        return "unreachable" if is_down else "reachable"
 
 
 class ChangeLog:
@@ -151,83 +157,13 @@ class ChangeLog:
             member = each.member
             if member.node_id == status.node_id:
                 continue
-            known = self._reachability.setdefault(member.node_id, _Reachability())
-            kind = known.update(each.healthy, self._responds(member))
+            kind = self._update_reachability(member, _LeaderContact(each.healthy))
             if kind is not None:
                 self._add(kind, node_id=member.node_id)
 
-
-# Outages: which members are down, and since when
-
-
-@frozen(order=True)
-class Outage:
-    """A period in which a member is down."""
-
-    since: float
-    """When the outage began, in seconds since the epoch."""
-    is_exact: bool
-    """True if this node saw the member up until the time ``since``. If False, the member was
-    already down when this node first got news of it, so the outage may have begun earlier.
-    """
-
-
-@define
-class _Known:
-    """A member's last known state.
-
-    If ``outage`` is None, the member was up at the time ``at``. Otherwise, it has been down since
-    the time ``at``.
-    """
-
-    at: float
-    outage: Outage | None = None
-    unknown_s: float = 0.0
-    """How long there has been no news of the member, in seconds."""
-
-
-class Outages:
-    """Tracks whether the members are up.
-
-    ``now`` returns a monotonic time in seconds, and ``wall_clock`` returns Unix time.
-    """
-
-    def __init__(self, now: Callable[[], float], wall_clock: Callable[[], float]) -> None:
-        self._now = now
-        self._wall_clock = wall_clock
-        self._known: dict[str, _Known] = {}
-        self._updated_at = now()
-
-    def update(self, up: Mapping[str, bool | None], has_leader: bool) -> None:
-        """Record which members are up. In ``up``, None means that a member's state is unknown.
-
-        A follower does not hear from the other followers, so they may fail and recover unnoticed.
-        For that reason, a member's last state is forgotten once there has been no news of the
-        member for OUTAGE_MEMORY_S.
-
-        Nothing is forgotten while the cluster has no leader. Without a leader, the nodes have no
-        regular contact with each other, and an operator wants to know when the last contact was.
-        """
-        elapsed_s = self._now() - self._updated_at
-        self._updated_at = self._now()
-        at = round(self._wall_clock(), 3)
-        before = self._known
-        self._known = {}
-        for node_id, is_up in up.items():
-            known = before.get(node_id)
-            if is_up:
-                known = _Known(at)
-            elif is_up is False:
-                outage = (
-                    Outage(at, is_exact=False) if known is None else known.outage or Outage(known.at, is_exact=True)
-                )
-                known = _Known(outage.since, outage)
-            elif known is not None and has_leader:
-                known.unknown_s += elapsed_s
-            if known is not None and known.unknown_s < OUTAGE_MEMORY_S:
-                self._known[node_id] = known
-
-    def of(self, node_id: str) -> Outage | None:
-        """Return a member's outage, or None if it is not known to be down."""
-        known = self._known.get(node_id)
-        return None if known is None else known.outage
+    def _update_reachability(self, member: Member, contact: _LeaderContact) -> str | None:
+        known = self._reachability.setdefault(member.node_id, _Reachability())
+        responds = self._responds(member)
+        if responds is None:
+            return known.not_polled(contact)
+        return known.poll_succeeded(contact) if responds else known.poll_failed(contact)
