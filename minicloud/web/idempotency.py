@@ -22,6 +22,9 @@ from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Header
 
+_WHOLE_REQUEST = 0
+"""The number for which ``_request_id`` adds no suffix."""
+
 _MAX_KEY_BYTES = 128
 
 IDEMPOTENCY_KEY = Header(
@@ -61,7 +64,7 @@ def was_applied(store: Store, command: RetryableCommand | RenewLease | Idempoten
     return isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None
 
 
-class NumberedCommands:
+class RememberedSteps:
     """Like :func:`only_once`, for a request whose commands differ between its attempts.
 
     The commands cannot identify such a request. So a retry is recognised by its body and by
@@ -89,30 +92,38 @@ class NumberedCommands:
         return fingerprint.digest()
 
     def wrap(self, command: RetryableCommand, number: int) -> RetryableCommand | IdempotentRequest:
-        """Return the command to propose as the request's command number ``number``.
+        """Return the command to propose as step ``number``, counted from 1.
 
-        The store applies only the first command that it gets with each number. With the number 0,
-        the fingerprint covers only the request, so every attempt gets the outcome of the first
-        attempt. With any other number, the fingerprint also covers the command. If another attempt
-        has used that number for a different command, the outcome is KeyReused.
+        If another attempt has used that number for a different command, the outcome is KeyReused.
         """
         if self._key is None:
             return command
-        fingerprint = self._fingerprint
-        if number:
-            of_command = _new_fingerprint()
-            of_command.update(_encode_command(command))
-            fingerprint += of_command.digest()
+        of_command = _new_fingerprint()
+        of_command.update(_encode_command(command))
+        fingerprint = self._fingerprint + of_command.digest()
         return IdempotentRequest(_request_id(self._request, self._key, number), fingerprint, command)
+
+    def wrap_final(self, command: RetryableCommand) -> RetryableCommand | IdempotentRequest:
+        """Return the command to propose as the final step.
+
+        The fingerprint covers only the request, so every attempt gets the outcome of the first one.
+        """
+        if self._key is None:
+            return command
+        return IdempotentRequest(_request_id(self._request, self._key, _WHOLE_REQUEST), self._fingerprint, command)
 
     def lock_in(self, locks: MutableMapping[str, DeferredLock]) -> DeferredLock:
         """Return the lock that all attempts of the request share."""
         if self._key is None:
             return DeferredLock()
-        return locks.setdefault(_request_id(self._request, self._key, 0), DeferredLock())
+        return locks.setdefault(_request_id(self._request, self._key, _WHOLE_REQUEST), DeferredLock())
 
-    def earlier_outcome(self, store: Store, number: int) -> Outcome | None:
-        """Return the stored outcome of the request's command number ``number``, or None.
+    def final_outcome(self, store: Store) -> Outcome | None:
+        """Return the stored outcome of the final step, or None if the request is not finished."""
+        return self.outcome_of(store, _WHOLE_REQUEST)
+
+    def outcome_of(self, store: Store, number: int) -> Outcome | None:
+        """Return the stored outcome of step ``number``, or None.
 
         Raises Problem (422) if a different request has used the same idempotency key.
         """
