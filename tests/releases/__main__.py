@@ -2,7 +2,7 @@
 
 It runs the release from git's history, and writes these files to ``kept/<release>/``. Never change them afterwards.
 
-    declared.txt, served.txt   its interface
+    declared.txt, served.txt   what it has added to the interface
     data.zip                   a data folder with a snapshot and a log, as it was when the node was killed
     keys.json                  the keys in that folder, as the release listed them
     backup.ndjson              a backup of them, with the tokens and the rules
@@ -27,7 +27,7 @@ from pathlib import Path
 from tests.releases import declared, interrupted_node, writing
 from tests.releases.rolling import record_rollout
 from tests.releases.served import NO_ELECTIONS, cluster_of, served
-from tests.releases.sources import KEPT, unpack
+from tests.releases.sources import KEPT, save_additions, unpack
 from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.processes import environment
 from tests.support.with_token import with_token
@@ -94,7 +94,7 @@ def record(release: str, folder: Path) -> None:
     with cluster_of(folder / "three", **NO_ELECTIONS, **variables) as cluster:
         promises = {"declared.txt": listed.splitlines(), "served.txt": served(cluster, **variables)}
     for name, lines in promises.items():
-        (kept / name).write_text("".join(f"{line}\n" for line in sorted(lines)), encoding="ascii")
+        save_additions(release, name, set(lines))
     record_data(release, source, folder, kept)
     (folder / "rollout").mkdir()
     record_rollout(source, folder / "rollout", kept)

@@ -22,11 +22,26 @@ RELEASES = {
 """The commit of each release."""
 
 KEPT = Path(__file__).parent / "kept"
-"""Has one folder for each release, with its interface and with data that it wrote."""
+"""Has one folder for each release, with its additions to the interface and with data that it wrote."""
 
 
 class NoHistory(Exception):
     """This is not a git clone with the release's commit."""
+
+
+def promised(release: str, name: str) -> set[str]:
+    """Return the lines of a release's ``declared.txt`` or ``served.txt``."""
+    return set((KEPT / release / name).read_text(encoding="ascii").splitlines())
+
+
+def save_additions(release: str, name: str, promises: set[str]) -> None:
+    """Record those of a release's promises that no earlier release has made."""
+    releases = list(RELEASES)
+    for earlier in releases[: releases.index(release)]:
+        # The names of 0.1 are checked against the deprecated client, so they do not cover today's.
+        if (earlier, name) != ("0.1", "declared.txt"):
+            promises = promises - promised(earlier, name)
+    (KEPT / release / name).write_text("".join(f"{line}\n" for line in sorted(promises)), encoding="ascii")
 
 
 def unpack(release: str, folder: Path) -> Path:

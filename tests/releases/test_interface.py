@@ -7,7 +7,7 @@ import pytest
 from minicloud.client.deprecated import deferred_client_type
 from tests.releases.declared import declared, promises_of, returned_classes
 from tests.releases.served import NO_ELECTIONS, cluster_of, served
-from tests.releases.sources import KEPT, RELEASES
+from tests.releases.sources import RELEASES, promised
 
 OLD_CLIENT_NAMES = ("BadAnswer", "ErrorAnswer", "Member", "Members", "Problem", "Setback")
 
@@ -15,10 +15,6 @@ BUILDS_ERRORS = re.compile(
     r"python minicloud\.client\.(Unavailable\.__init__ .*setbacks|Setback\.__init__ takes endless)"
 )
 """0.2 renamed these two parameters. Only the client calls those constructors; docs/upgrading.md says so."""
-
-
-def promised(release, name):
-    return set((KEPT / release / name).read_text(encoding="ascii").splitlines())
 
 
 def as_in_first_release():
