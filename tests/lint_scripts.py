@@ -1,7 +1,7 @@
 """Runs ESLint and tsc on the JavaScript files: ``python -m tests.lint_scripts``.
 
-ESLint checks every script, and tsc checks those under ``static/``. Both leave out the scripts in
-``.ci/javascript/exempt.txt``. Install the tools with ``npm ci --prefix .ci/javascript``.
+Both leave out the older scripts, which ``.ci/javascript/exempt.txt`` lists. tsc checks only scripts
+under ``static/``. Install the tools with ``npm ci --prefix .ci/javascript``.
 """
 
 from __future__ import annotations

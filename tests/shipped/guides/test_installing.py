@@ -1,4 +1,4 @@
-"""The README's ways to install minicloud, in a fresh clone. pip gets the dependencies from this environment, not from the network."""
+"""The manual's ways to install minicloud, in a fresh clone. pip gets the dependencies from this environment, not from the network."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.processes import POWERSHELL, TOP, environment
 
 pytestmark = pytest.mark.thorough
 
-EXAMPLES = {example.block.mark: example for example in examples("README.md")}
+EXAMPLES = {example.block.mark: example for guide in ("README.md", "docs/installing.md") for example in examples(guide)}
 
 SHELLS = ["sh", pytest.param("PowerShell", marks=pytest.mark.powershell)]
 
@@ -78,7 +78,7 @@ def clone(repository: Path, tmp_path: Path) -> Path:
 
 
 def in_shell(shell: str, mark: str, more: str = "") -> list[str]:
-    """Return the command that runs a block of the README, with more arguments at its end."""
+    """Return the command that runs a block of the manual, with more arguments at its end."""
     example = EXAMPLES[mark]
     if shell == "sh":
         if sys.platform == "win32":
