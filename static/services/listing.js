@@ -1,4 +1,4 @@
-// Reads the records of all services that the token may read.
+// Reads the records and stopping marks of all services that the token may read.
 
 import { getJson, READ_TIMEOUT_MS } from "../api.js";
 import { ownPrefixes, reaches } from "../rights.js";
@@ -34,7 +34,7 @@ export async function listRecords({ isStale }) {
  * @returns {Promise<Item[]>}
  */
 async function listUnder(prefix, isStale) {
-  const query = new URLSearchParams({ prefix, contains: "/lock/instances/", limit: String(KEYS_PER_PAGE) });
+  const query = new URLSearchParams({ prefix, contains: "/lock/", limit: String(KEYS_PER_PAGE) });
   if (isStale) query.set("stale", "true");
   const items = [];
   for (;;) {

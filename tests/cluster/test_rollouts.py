@@ -367,6 +367,25 @@ def test_sigquit_as_the_stop_signal_also_stops_cloudctl_between_two_processes(kv
 
 
 @posix
+def test_a_stopping_mark_lasts_as_long_as_the_last_child_process(kv: Client, start: Start) -> None:
+    script = ("sh", "-c", '"$@" & wait', "sh")
+    service = passed(
+        start("one", "--service", "shop", *HARDLY_WATCHED, "--grace", "10m", parent=script, ends_after_s=600)
+    )
+    service.process.terminate()
+    service.wait_for_event("stopping")
+    kv.put("shop/host", "db2")
+
+    def marks() -> list[str]:
+        return [json.loads(item.value)["state"] for item in kv.list(f"{LOCK}/stopping/")]
+
+    wait_for(lambda: marks() == ["waiting"], "the mark knows of the change", START_LIMIT_S)
+    os.kill(service.last_pid(), signal.SIGKILL)
+    service.process.wait(START_LIMIT_S)
+    assert marks() == []
+
+
+@posix
 def test_a_failed_process_leaves_no_process_behind(kv: Client, start: Start) -> None:
     script = 'test "$APP_HOST" = db1 && exec "$@"; sleep 600 & echo $! > left'
     service = passed(start("one", *WATCHED, parent=("sh", "-c", script, "sh")))

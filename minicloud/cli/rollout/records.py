@@ -9,6 +9,11 @@ not even as a hash::
 
 Instances of later releases read these records, and so does ``static/services/``. So a field may be
 added, but never renamed or removed.
+
+A record says "stopped" as soon as cloudctl is told to stop, and a successor deletes it. But the
+process may need its whole ``--grace`` to end, so with ``--service``, there is also the stopping
+mark ``LOCK/stopping/NAME``. It has the fields of a record. Its state is "current" if the process
+has the newest settings, and "waiting" if it may have older ones. Instances ignore the marks.
 """
 
 from __future__ import annotations
@@ -112,6 +117,11 @@ _decode_record = msgspec.json.Decoder(InstanceRecord).decode
 def records_prefix(lock_name: str) -> str:
     """Return the prefix of the records. The name of an instance follows it."""
     return f"{lock_name}/instances/"
+
+
+def marks_prefix(lock_name: str) -> str:
+    """Return the prefix of the stopping marks. The name of an instance follows it."""
+    return f"{lock_name}/stopping/"
 
 
 def record_in(item: Item) -> InstanceRecord | None:

@@ -21,10 +21,12 @@ class Records:
     network: Network
     kv: TwistedClient
 
-    async def write(self, name: str, state: str, *, service: str = "shop", **fields: object) -> None:
+    async def write(
+        self, name: str, state: str, *, service: str = "shop", folder: str = "instances", **fields: object
+    ) -> None:
         checked = (await self.kv.page("shop/")).revision
         record = {"prefixes": ["shop/"], "revision": 1, "newest_revision": 1, "checked_revision": checked}
-        key = f"rollout/{service}/lock/instances/{name}"
+        key = f"rollout/{service}/lock/{folder}/{name}"
         await self.kv.put(key, json.dumps({**record, "state": state, **fields}), ttl=60)
 
     def now(self, *arguments: str, **fields: object) -> None:
@@ -67,6 +69,17 @@ def test_a_rollback_that_is_still_on_trial_is_named(records: Records, cloudctl: 
     records.now("web1", "on_trial", **FAILED)
     done = cloudctl("rollout", "shop")
     assert (done.status, done.out.decode().splitlines()[1].split("\t")[2]) == (4, "rolling back")
+
+
+def test_a_process_that_is_still_stopping_is_named_and_stays_stopped_for_scripts(records, cloudctl) -> None:
+    records.now("web1", "waiting", folder="stopping")
+    records.now("web2", "current")
+    done = cloudctl("rollout", "shop", "-o", "plain")
+    assert (done.status, done.out.decode().splitlines()[1]) == (6, "shop\tweb1\tstopped\t1\t\t")
+    assert "may have older settings is still stopping on web1." in done.err
+    assert b"stopping" in cloudctl("rollout", "shop", "-o", "table").out
+    found = json.loads(cloudctl("rollout", "shop", "-o", "json").out)["services"][0]["instances"][0]
+    assert (found["state"], found["is_stopping"]) == ("stopped", True)
 
 
 def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
