@@ -1,11 +1,13 @@
-"""Today's ``cloudctl run`` reads what release 0.7 wrote, and shares a service with its instances."""
+"""Today's ``cloudctl run`` reads what earlier releases wrote, and shares a service with them."""
 
 import json
 from contextlib import ExitStack
 
+import msgspec
 import pytest
 
 from minicloud import Client
+from minicloud.cli.rollout.overview import services_in
 from minicloud.cli.settings.cache import SettingsCache
 from tests.releases.rolling import LOCK, SETTINGS
 from tests.releases.sources import KEPT
@@ -14,27 +16,52 @@ from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.services import service_in
 from tests.unit.cli.rollout.simulated_service import simulated_world
 
+each_release = pytest.mark.parametrize("release", ["0.7", "0.8"])
 
-def test_the_cache_of_0_7_opens_whole():
-    file = KEPT / "0.7" / "run.cache"
+
+def kept_keys(release):
+    return json.loads((KEPT / release / "rollout_keys.json").read_bytes())
+
+
+@each_release
+def test_the_cache_opens_whole(release):
+    file = KEPT / release / "run.cache"
     state = SettingsCache(str(file), json.loads(file.read_bytes())["servers"], ["shop/"]).state
     assert state.values == {"shop/": {key: value.encode() for key, value in SETTINGS.items()}}
 
 
 @pytest.mark.parametrize(("state", "values"), [("failed", ["good", "new"]), ("down", ["good"])])
-def test_only_a_report_of_0_7_that_says_down_halts_a_rollout(state, values):
-    keys = json.loads((KEPT / "0.7" / "rollout_keys.json").read_bytes())
-    (report,) = [item for item in keys if item["value"].startswith(state)]
+@pytest.mark.parametrize(
+    ("release", "beginning"), [("0.7", ""), ("0.8", ""), ("0.8", '{"state":"')], ids=["0.7", "0.8 report", "0.8 record"]
+)
+def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, values):
+    (kept,) = [item for item in kept_keys(release) if item["value"].startswith(beginning + state)]
     with simulated_world() as world:
         machine = world.add()
-        world.store.put(report["key"], report["value"].encode(), ttl=60)
+        world.store.put(kept["key"], kept["value"].encode(), ttl=60)
         world.put("new")
         world.run(30)
         assert machine.values == values
 
 
+def test_the_records_of_0_8_are_read_whole():
+    keys = kept_keys("0.8")
+    with simulated_world() as world:
+        for item in keys:
+            world.store.put(item["key"], item["value"].encode(), ttl=60)
+        (service,) = services_in(world.store.items("rollout/"))
+    assert (service.result, [each.state for each in service.instances]) == ("failed", ["failed", "down"])
+    written = [json.loads(item["value"]) for item in keys if "/instances/" in item["key"]]
+    for instance, fields in zip(service.instances, written, strict=True):
+        assert json.loads(msgspec.json.encode(instance.record)).items() >= fields.items()
+
+
 @pytest.mark.thorough
-def test_a_service_with_one_instance_of_0_7_survives_a_typo_and_its_undo(source_of, tmp_path):
+@each_release
+def test_a_service_with_one_old_instance_survives_a_typo_and_its_undo(release, source_of, tmp_path):
+    old = {"PYTHONPATH": str(source_of(release))}
+    has_services = release != "0.7"
+    listed = 3 if has_services else 2
     with nodes_in(tmp_path) as nodes, ExitStack() as stack:
         node = nodes.add("solo", bootstrap_expect=1).start().wait_ready()
         server = f"{node.host}:{node.http_port}"
@@ -58,17 +85,20 @@ def test_a_service_with_one_instance_of_0_7_survives_a_typo_and_its_undo(source_
             return instance.events()[-1] != "started" or "EXIT" in instance.starts()[-1]
 
         instances = [
-            start("old", "--rolling", LOCK, PYTHONPATH=str(source_of("0.7"))),
+            start("old", *(("--service", "shop") if has_services else ("--rolling", LOCK)), **old),
             start("new1", "--service", "shop"),
             start("new2", "--service", "shop"),
         ]
         wait_for(lambda: all((each.folder / "cache").exists() for each in instances), "all passed", START_LIMIT_S)
-        assert kv.count(f"{LOCK}/instances/") == 2, "an instance of 0.7 has no record"
+        assert kv.count(f"{LOCK}/instances/") == listed, "an instance of 0.7 has no record"
         kv.put("shop/exit", "typo")
         wait_until(lambda: all("has passed" in each.messages() for each in instances), "all have gone back")
         assert kv.count(f"{LOCK}/failed/") == 3
         kv.undo("shop/exit")
-        assert run(tmp_path, CLOUDCTL, "-s", server, "rollout", "shop", "--wait", "2m", "--expect", "2").returncode == 0
+        waiting = ("-s", server, "rollout", "shop", "--wait", "2m", "--expect", str(listed))
+        assert run(tmp_path, CLOUDCTL, *waiting).returncode == 0
+        if has_services:
+            assert run(tmp_path, CLOUDCTL, *waiting, **old).returncode == 0
         wait_until(lambda: kv.count(f"{LOCK}/failed/") == 0, "no report")
         good, typo = {"HOST": "db1"}, {"HOST": "db1", "EXIT": "typo"}
         assert [each.starts() for each in instances] == [[good, typo, good]] * 3
