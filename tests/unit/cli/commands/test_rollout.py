@@ -82,6 +82,39 @@ def test_a_process_that_is_still_stopping_is_named_and_stays_stopped_for_scripts
     assert (found["state"], found["is_stopping"]) == ("stopped", True)
 
 
+@pytest.mark.parametrize(
+    ("first", "other", "fields", "has_yet_to_restart"),
+    [
+        ("failed", "waiting", {"newest_id": "2:1", **TYPO}, True),
+        ("failed", "current", {"newest_id": "1:1"}, True),
+        ("failed", "failed", {"newest_id": "2:1", **FAILED}, False),
+        ("failed", "stopped", {}, False),
+        ("refused", "current", {"newest_id": "1:1"}, False),
+    ],
+)
+def test_a_wait_that_fails_says_what_is_still_to_come(
+    records, cloudctl, first, other, fields, has_yet_to_restart
+) -> None:
+    records.now("web2", other, **fields)
+    records.later(1, "web1", first, newest_id="2:1", **FAILED)
+    done = cloudctl("rollout", "shop", "--wait", "1m")
+    assert done.status == 4
+    assert ("1 other instance has yet to restart" in done.err) == has_yet_to_restart
+    assert "a deploy is not safe" in done.err
+
+
+@pytest.mark.parametrize("arguments", [(), ("shop", "--expect", "3")])
+def test_instances_without_a_common_prefix_get_a_warning(records: Records, cloudctl: Cloudctl, arguments) -> None:
+    records.now("web1", "current", prefixes=["shop/", "berlin/"])
+    records.now("web2", "current", prefixes=["shop/", "staging/"])
+    records.now("web3", "stopped", prefixes=["staging/"])
+    assert "Warning" not in cloudctl("rollout", *arguments).err
+    records.now("web3", "current", prefixes=["staging/"])
+    done = cloudctl("rollout", *arguments)
+    assert done.status == 0
+    assert "no prefix in common: berlin/ + shop/, staging/." in done.err
+
+
 def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
     records.now("web1", "failed", **FAILED)
     records.now("web2", "dancing")
