@@ -1,7 +1,4 @@
-"""Reads ``secret_examples.json``: what both ``cloudctl`` and the dashboard must mask.
-
-The table covers two rules: the name of a key suggests a secret, and a URL has a password.
-"""
+"""Reads ``secret_examples.json``: what both ``cloudctl`` and the dashboard must mask."""
 
 import json
 from collections.abc import Sequence

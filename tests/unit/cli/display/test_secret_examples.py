@@ -4,6 +4,8 @@ The dashboard's ``secrets.js`` has only pure functions, so Node.js runs it witho
 """
 
 import json
+import random
+import re
 import shutil
 import subprocess
 from typing import Any
@@ -54,3 +56,26 @@ def test_secret_parts_of_values_in_the_dashboard() -> None:
     found = evaluate(f"{stored}.map(([key, text]) => secretsIn(key, text))")
     for example, parts in zip(VALUES, found, strict=True):
         assert example.marked_at([(part["start"], part["end"]) for part in parts]) == example.value
+
+
+def test_both_agree_on_mixtures_of_the_examples() -> None:
+    chance = random.Random(1)
+    examples = [re.findall(r"\w+|\W", example.text) for example in VALUES if example.text]
+
+    def excerpt() -> str:
+        words = chance.choice(examples)
+        start = chance.randrange(len(words))
+        return "".join(words[start : start + chance.randint(1, 12)])
+
+    texts = ["".join(excerpt() for _ in range(5)) for _ in range(3000)]
+    found = evaluate(f"{json.dumps(texts)}.map((text) => secretsIn('setting', text))")
+    for text, parts in zip(texts, found, strict=True):
+        assert [span._asdict() for span in secrets_in("setting", text)] == parts, text
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("piece", ["a", " ", ",pwd=", ";pwd={", '"pwd":[', r":\/\/a:", "-----BEGIN PRIVATE KEY-----"])
+def test_a_megabyte_of_unfinished_secrets_does_not_hang(piece: str) -> None:
+    text = piece * (2**20 // len(piece)) + "\npassword=hunter2"
+    assert secrets_in("setting", text)[-1].end == len(text)
+    assert evaluate(f"secretsIn('setting', {json.dumps(text)}).at(-1).end") == len(text)
