@@ -194,6 +194,14 @@ def test_an_export_can_keep_names(network: Network, cloudctl: Cloudctl) -> None:
     assert cloudctl("export", "app/", "--format", "env", "--keep-names").status == 2
 
 
+def test_a_colon_in_a_kept_name_counts_as_a_slash(network: Network, cloudctl: Cloudctl) -> None:
+    as_variables = ("export", "app/", "--format", "env", "--as-variables", "--keep-names", "--expand-lists")
+    serve(network, {"key": "app/Db:Host", "value": "1"}, {"key": "app/Rules", "value": '[{"Match:Port": 2}]'})
+    assert cloudctl(*as_variables).out == b"Db__Host=1\nRules__0__Match__Port=2\n"
+    serve(network, {"key": "app/Db/Host", "value": "1"}, {"key": "app/Db:Host", "value": "2"})
+    assert "both give Db__Host" in cloudctl(*as_variables).err
+
+
 @pytest.mark.parametrize("key", ["app/Microsoft.AspNetCore", "app/log-level"])
 def test_an_export_refuses_a_kept_name_that_a_shell_cannot_read(network: Network, cloudctl: Cloudctl, key) -> None:
     serve(network, {"key": key, "value": "1"})
