@@ -44,11 +44,14 @@ function startViews() {
   const show = () => {
     const hash = location.hash.slice(1);
     const view = VIEWS.find((name) => hash === name || hash.startsWith(`${name}/`)) ?? VIEWS[0];
+    const focusedView = document.activeElement?.closest("main > section");
     for (const name of VIEWS) {
       $(name).hidden = name !== view;
       if (name === view) $(`to-${name}`).setAttribute("aria-current", "page");
       else $(`to-${name}`).removeAttribute("aria-current");
     }
+    // A link from one view to another hides itself, which would lose the focus.
+    if (focusedView?.hidden) $(`${view}-title`).focus();
   };
   addEventListener("hashchange", show);
   show();

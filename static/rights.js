@@ -51,6 +51,10 @@ export function clusterHasTokens() {
   return current.role !== "admin" || token.get() !== "";
 }
 
+export function isAdmin() {
+  return current.role === "admin";
+}
+
 function isLimited() {
   return current.role === "application";
 }

@@ -15,5 +15,5 @@ export function linkedKey() {
 export function linkTo(key) {
   const hash = key === null ? "#keys" : `#keys/${encodeURIComponent(key)}`;
   if (!location.hash.startsWith("#keys") || location.hash === hash) return;
-  history.replaceState(null, "", hash);
+  history.replaceState(history.state, "", hash);
 }

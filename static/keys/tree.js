@@ -49,6 +49,7 @@ export function startTree(callbacks) {
   tree.addEventListener("focusin", ({ target }) => {
     const entry = rowAt(root, Number(target.dataset.row))?.entry;
     if (entry) active = { name: entry.name, isFolder: entry.isFolder };
+    handlers.onChange();
   });
   tree.addEventListener("focusout", (event) => {
     if (!tree.contains(event.relatedTarget)) pendingFocus = null;
@@ -119,6 +120,11 @@ export function activePrefix() {
     if (name.startsWith(page.folder.prefix) && page.folder.prefix.length > prefix.length) prefix = page.folder.prefix;
   }
   return prefix;
+}
+
+/** Returns the prefix of the last focused row if that is a folder and still exists. Otherwise, returns null. */
+export function activeFolder() {
+  return active?.isFolder && rowOfEntry(active) >= 0 ? active.name : null;
 }
 
 export function focusTree() {

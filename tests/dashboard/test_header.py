@@ -38,3 +38,23 @@ async def test_long_names_fit_into_one_line_at_1200_pixels(browser: Browser, nod
     )
     assert height < 60
     assert right <= 1200
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_phone_has_two_rows_even_with_long_names(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_cluster(browser, nodes)
+    await page.resize(390, 844)
+    await page.until("innerWidth === 390")
+    for state in ("live", "stale"):
+        height, width = await page.evaluate(
+            f"""(() => {{
+                for (const id of ["served-node", "verdict-title", "live-text", "token-state"]) {{
+                    document.getElementById(id).textContent = "a text that is much too long";
+                }}
+                document.getElementById("live").dataset.state = "{state}";
+                document.getElementById("polling").hidden = false;
+                return [document.querySelector(".top").offsetHeight, document.documentElement.scrollWidth];
+            }})()"""
+        )
+        assert height < 85
+        assert width <= 390

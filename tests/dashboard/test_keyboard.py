@@ -202,3 +202,16 @@ async def test_a_service_and_its_link_are_reached_by_keyboard(
         assert await page.evaluate("document.querySelector('.service details').open") == is_open
     await tab(page)
     assert await page.evaluate("document.activeElement.textContent") == "Changes under shop/ after revision 12"
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_link_from_a_service_to_its_changes_keeps_the_focus(browser: Browser, nodes: FakeNodes) -> None:
+    nodes.put("shop/pool", b"ten", 14)
+    publish_on_fakes(nodes, "shop", "web1", record(**FAILED))
+    page = (await ServicesPage.open(browser, nodes.url())).page
+    await page.until_text("services-list", "Changes under shop/")
+    await tab_to(page, "a")
+    await page.press("Enter")
+    await page.until("!document.getElementById('recent').hidden")
+    assert await visible_focus(page) == "recent-title"
+    assert await tab(page) == "recent-prefix"

@@ -375,7 +375,7 @@ async def test_a_narrow_screen_shows_either_the_tree_or_the_key(browser: Browser
     assert await keys.page.evaluate(in_sight) == [False, True]
     await keys.page.click("to-tree")
     assert await keys.page.evaluate(in_sight) == [True, False]
-    assert await keys.page.evaluate(FOCUSED_ROW) == "zoo"
+    await keys.page.until(f"location.hash === '#keys' && {FOCUSED_ROW} === 'zoo'")
     wide = "[...document.querySelectorAll('#keys *')].filter((one) => one.getBoundingClientRect().right > innerWidth).length"
     assert await keys.page.evaluate(wide) == 0
 

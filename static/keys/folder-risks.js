@@ -1,0 +1,47 @@
+// Finds out what the user must know before deleting a folder.
+
+import { listLocks, readHistory, readHistoryRules } from "../api.js";
+import { isAdmin } from "../rights.js";
+
+/**
+ * @typedef {object} Risks
+ * @property {string} warning Empty if there is nothing to warn of.
+ * @property {boolean} mayUndo False if the history is known to keep none of the folder's keys.
+ */
+
+const ALL_KEPT = { warning: "", mayUndo: true };
+const NONE_KEPT = { warning: "No history is kept for these keys, so this cannot be undone.", mayUndo: false };
+const SOME_KEPT = { warning: "No history is kept for a part of this folder, so an undo cannot bring that part back.", mayUndo: true };
+const RULES_UNKNOWN = { warning: "An undo works only if a history rule covers these keys. Your token may not read the rules.", mayUndo: true };
+
+const HAS_LOCKS = "The folder has locks. Other clients can then take them, while the holders may still be working.";
+
+/**
+ * @param {string} prefix
+ * @returns {Promise<Risks>}
+ */
+export async function risksOfDeleting(prefix) {
+  const risks = await risksForUndo(prefix);
+  const { locks } = await listLocks({ prefix, limit: 1 });
+  return locks.length === 0 ? risks : { ...risks, warning: `${HAS_LOCKS} ${risks.warning}` };
+}
+
+/**
+ * @param {string} prefix
+ * @returns {Promise<Risks>}
+ */
+async function risksForUndo(prefix) {
+  if (!isAdmin()) {
+    const page = await readHistory(prefix);
+    return page.keeps_history ? RULES_UNKNOWN : NONE_KEPT;
+  }
+  /** @type {{rules: {prefix: string, versions: number}[]}} */
+  const { rules } = await readHistoryRules();
+  // For each key, the rule with the longest prefix decides.
+  const longestFirst = rules.toSorted((one, other) => other.prefix.length - one.prefix.length);
+  const ofFolder = longestFirst.find((rule) => prefix.startsWith(rule.prefix));
+  const ofParts = rules.filter((rule) => rule.prefix.startsWith(prefix));
+  const keeps = [ofFolder, ...ofParts].map((rule) => rule !== undefined && rule.versions > 0);
+  if (!keeps.includes(true)) return NONE_KEPT;
+  return keeps.includes(false) ? SOME_KEPT : ALL_KEPT;
+}

@@ -1,0 +1,157 @@
+"""Deleting a folder, and undoing that. One real node serves all tests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+import pytest_twisted
+
+from minicloud.cli.commands.keys import KEYS_IN_ONE_DELETE
+from tests.dashboard.browser import Browser
+from tests.dashboard.held_responses import INTERCEPT
+from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.real_node import MARKUP, TOKEN, new_token, node_with_token, open_view, send
+from tests.support.cluster import Node
+
+STOP_HALF_WAY = """requests.replacement = (path, method, response, body) => {
+    if (method !== "DELETE") return null;
+    requests.replacement = () => null;
+    const progress = JSON.parse(new TextDecoder().decode(body));
+    return Response.json({...progress, code: "outcome_unknown", detail: "Timed out."}, {status: 504});
+}"""
+"""Turns the response to the next delete into an error that reports the delete's progress."""
+
+
+@pytest.fixture(scope="module")
+def shared_node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with node_with_token(tmp_path_factory.mktemp("node")) as node:
+        yield node
+
+
+@pytest.fixture
+def node(shared_node: Node) -> Node:
+    """The node with the default history rule, and two keys under shop/."""
+    for rule in send(shared_node, "GET", "/history-rules")["rules"]:
+        send(shared_node, "DELETE", f"/history-rules?prefix={rule['prefix']}")
+    send(shared_node, "DELETE", "/kv?prefix=shop")
+    send(shared_node, "PUT", "/history-rules?prefix=")
+    store(shared_node, "shop/pool", "shop/db/host", "shopping")
+    return shared_node
+
+
+def store(node: Node, *keys: str) -> None:
+    lines = "".join(json.dumps({"key": key, "value": "v"}) + "\n" for key in keys)
+    send(node, "POST", "/kv", lines.encode(), Content_Type="application/x-ndjson")
+
+
+def count(node: Node, prefix: str = "shop/") -> int:
+    return send(node, "GET", f"/kv?prefix={prefix}&count")["count"]
+
+
+async def begin_delete(browser: Browser, node: Node, folder: str = "shop/", token: str = TOKEN) -> KeysPage:
+    keys = await open_view(browser, node, "keys", token)
+    await keys.page.until("document.querySelector('.named-token') !== null")
+    await keys.open_folder(folder)
+    await keys.page.click("delete-folder")
+    await keys.page.until_text("question-title", "Delete this folder?")
+    return keys
+
+
+async def confirm(keys: KeysPage, message: str) -> None:
+    await keys.answer("yes")
+    await keys.message(message, "folder-message")
+
+
+@pytest.mark.parametrize("more", [0, KEYS_IN_ONE_DELETE])
+@pytest_twisted.ensureDeferred
+async def test_a_folder_is_deleted_and_comes_back(node: Node, browser: Browser, more: int) -> None:
+    store(node, *(f"shop/items/{number}" for number in range(more)))
+    total = more + 2
+    keys = await begin_delete(browser, node)
+    assert await keys.page.text("answer-yes") == f"Delete {total:,} keys"
+    assert await keys.page.text("question-warning") == ""
+    await confirm(keys, f"Deleted {total:,} keys")
+    assert (count(node), count(node, "shopping")) == (0, 1)
+    await keys.page.until("document.getElementById('delete-folder').hidden")
+    assert await keys.page.focused() == "undo-folder"
+    await keys.page.press("Enter")
+    await confirm(keys, f"{total:,} keys taken back")
+    assert count(node) == total
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_name_of_a_folder_stays_text(node: Node, browser: Browser) -> None:
+    folder = f"shop&+#{MARKUP}/"
+    store(node, f"{folder}a")
+    await confirm(await begin_delete(browser, node, folder), f"Deleted 1 key under “{folder}”")
+    assert count(node, "shop") == 3
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_folder_that_has_grown_needs_another_answer(node: Node, browser: Browser) -> None:
+    keys = await begin_delete(browser, node)
+    await keys.answer("no")
+    await keys.page.click("delete-folder")
+    await keys.page.until("document.getElementById('question').open")
+    await keys.page.fill("question-note", "closed")
+    store(node, "shop/new")
+    await keys.answer("yes")
+    await keys.page.until_text("question-warning", "has grown by 1 key")
+    assert count(node) == 3
+    await confirm(keys, "Deleted 3 keys")
+    assert send(node, "GET", "/history/shop/new")["versions"][0]["note"] == "closed"
+
+
+@pytest_twisted.ensureDeferred
+async def test_one_undo_covers_a_delete_that_took_two_attempts(node: Node, browser: Browser) -> None:
+    keys = await begin_delete(browser, node)
+    await keys.page.evaluate(f"{INTERCEPT}; {STOP_HALF_WAY}")
+    await confirm(keys, "Deleted 2 keys under “shop/”. Then the delete stopped.")
+    await keys.page.until("document.getElementById('delete-folder').hidden")
+    store(node, "shop/rest")
+    await keys.page.click("delete-folder")
+    await confirm(keys, "Deleted 1 key")
+    await keys.page.click("undo-folder")
+    await confirm(keys, "3 keys taken back")
+
+
+@pytest.mark.parametrize(
+    ("setup", "warning", "offers_undo"),
+    [
+        ("DELETE /history-rules?prefix=", "cannot be undone", False),
+        ("PUT /history-rules?prefix=sh&versions=0", "cannot be undone", False),
+        ("PUT /history-rules?prefix=shop/db/&versions=0", "a part of this folder", True),
+        ("POST /locks/shop/lock?ttl=5m", "The folder has locks", True),
+    ],
+)
+@pytest_twisted.ensureDeferred
+async def test_the_dialog_warns_of_what_is_lost(
+    node: Node, browser: Browser, setup: str, warning: str, offers_undo: bool
+) -> None:
+    method, path = setup.split()
+    assert "code" not in send(node, method, path)
+    keys = await begin_delete(browser, node)
+    assert warning in await keys.page.text("question-warning")
+    await confirm(keys, "Deleted")
+    assert await keys.is_visible("undo-folder") == offers_undo
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_token_deletes_only_folders_that_it_may_write_whole(node: Node, browser: Browser) -> None:
+    token = new_token(node, name="db", prefixes=["shop/db/"], read_prefixes=["shop"])
+    keys = await open_view(browser, node, "keys", token)
+    await keys.page.until_text("token-state", "db")
+    await keys.open_folder("shop/")
+    assert not await keys.is_visible("delete-folder")
+    await keys.open_folder("db/")
+    await keys.page.click("delete-folder")
+    await keys.page.until_text("question-warning", "only if a history rule covers")
+    await confirm(keys, "Deleted 1 key")
+    await keys.page.click("undo-folder")
+    await confirm(keys, "1 key taken back")
+
+    send(node, "DELETE", "/history-rules?prefix=")
+    await keys.page.click("delete-folder")
+    await keys.page.until_text("question-warning", "cannot be undone")
