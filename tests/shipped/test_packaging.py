@@ -132,9 +132,11 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
     shutil.copytree(source / "prod/node1", source / "node1")
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
-    steps = NEW_MACHINE + blocks["systemd"] + READY + "systemctl stop minicloud\n" + blocks["systemd-recover"]
+    steps = NEW_MACHINE + blocks["systemd"] + READY + blocks["systemd-check"]
+    steps += "systemctl stop minicloud\n" + blocks["systemd-recover"]
     output = run_with_systemd(steps, tmp_path, folders)
     assert '"ready":true' in output
+    assert "/etc/minicloud/node.yaml: the config of node node1 is valid" in output
     assert "Nothing to do: node1 is the only voter" in output
 
 

@@ -66,19 +66,24 @@ def running_nginx(folder: Path, directives: str, port: int) -> Iterator[None]:
     """Run nginx with these directives in its ``http`` block. They must make it listen on ``port``."""
     nginx = program("nginx")
     config = folder / "nginx.conf"
-    folders = "".join(
-        f"{name}_temp_path {folder}/{name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-    )
-    config.write_text(
-        f"daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events {{}}\n"
-        f"http {{ access_log off; {folders}\n{directives} }}"
-    )
+    config.write_text(whole_config(folder, directives))
     with subprocess.Popen([nginx, "-p", str(folder), "-e", "stderr", "-c", str(config)]) as process:
         try:
             wait_until_it_listens(port, process)
             yield
         finally:
             process.terminate()
+
+
+def whole_config(folder: Path, directives: str) -> str:
+    """Return a config for one process in the foreground, which keeps its files in ``folder``."""
+    folders = "".join(
+        f"{name}_temp_path {folder}/{name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    )
+    return (
+        f"daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events {{}}\n"
+        f"http {{ access_log off; {folders}\n{directives} }}"
+    )
 
 
 def wait_until_it_listens(port: int, process: subprocess.Popen[bytes]) -> None:

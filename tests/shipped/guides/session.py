@@ -9,6 +9,7 @@ All guides share one session, and so one cluster. The mark after the language of
 ``dev``            ``cloudctl dev`` runs instead of the three nodes. Such examples in a row share it
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``admin``          the same, and the reader has that token in ``AUTH_TOKEN``
+``confirmed``      the last command asks, and the reader agrees; the output leaves out the question
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
 ``beside``         the same, but the output is this command's own
@@ -26,6 +27,7 @@ from collections.abc import Iterable
 from typing import Any
 
 import yaml
+from attrs import evolve
 
 from tests.shipped.guides.output import beginning
 from tests.support.document import Example
@@ -39,6 +41,7 @@ ELSEWHERE = {
     "beside-demo": "tests/shipped/containers/application.py",
     "monitoring": "tests/shipped/containers/monitoring.py",
     "systemd": "tests/shipped/test_packaging.py",
+    "systemd-check": "tests/shipped/test_packaging.py",
     "systemd-recover": "tests/shipped/test_packaging.py",
     "kubernetes": "tests/shipped/test_kubernetes.py",
     "kubernetes-update": "tests/shipped/test_kubernetes.py",
@@ -140,6 +143,8 @@ class Session:
         if block.mark == "endless":
             return self._start_endless_command(example)
         self._stop_dev()
+        if block.mark == "confirmed":
+            return self._run(evolve(example, block=evolve(block, text=f"{block.text.strip()} --yes")))
         if block.mark in ("token", "admin"):
             return self._run_with_token(example)
         if block.mark == "leader=node1":

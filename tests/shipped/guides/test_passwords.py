@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.shipped.guides.answering import answering
 from tests.shipped.guides.output import matches, plain
 from tests.support import document
 from tests.support.cluster import NAMES, Cluster, wait_for
@@ -87,7 +88,7 @@ class Reader:
     def follow(self, words: str, typed: str = "") -> str:
         """Run an example while the reader types a line, and compare its output."""
         example = self.read(words)
-        output = self.run(f"{{ {example.block.text}}} <<< {shlex.quote(typed)}")
+        output = self.run(answering(typed, example.block.text) if typed else example.block.text)
         assert example.output is None or matches(example.output.text, output), f"{example.place}:\n{output}"
         return output
 
@@ -95,6 +96,7 @@ class Reader:
         """Run an example of the production guide, with this test's folders in place of the system's."""
         commands = example_with("docs/production.md", words).block.text.removeprefix("0 3 * * * ")
         commands = commands.replace("configs/", f"{TOP}/configs/").replace("/opt/minicloud/bin/", "bin/")
+        commands = commands.replace("/var/lib/prometheus/node-exporter/", "")
         return self.run(commands.replace("/var/backups/", "backups/").replace("$(date +\\%a)", "Mon"))
 
     @contextmanager
@@ -123,7 +125,7 @@ class Reader:
 
 def set_up(reader: Reader) -> None:
     (reader.folder / "shop.yaml").write_text(example_with("docs/settings.md", "host: db1").block.text)
-    assert MARKER not in reader.follow("read -rs", typed=LEAKED)
+    assert MARKER not in reader.follow("--prompt", typed=LEAKED)
     reader.follow("apply shop.yaml --prefix shop/ --yes")
     reader.follow("token create pipeline")
     reader.run("mkdir bin backups")
@@ -143,7 +145,7 @@ def run_the_pipeline(reader: Reader, commands: str, host: str) -> None:
 
 
 def clean_up_after_a_leak(reader: Reader) -> None:
-    reader.follow("read -rs", typed=FRESH)
+    reader.follow("--prompt", typed=FRESH)
     assert MARKER not in reader.follow("cloudctl rollout shop --wait")
     assert reader.settings_in_use() == {f"db2:{FRESH}"}
     reader.follow("--diff")
@@ -173,7 +175,8 @@ def lose_all_nodes_and_rebuild(reader: Reader, cluster: Cluster) -> None:
     cluster.wait_voters(*NAMES)
     shutil.copy(backup, reader.folder)
     assert "is encrypted with age" in reader.terminal.paste(f"cloudctl restore {backup.name} --all --yes")
-    assert "These tokens work again: ann, backup, pipeline, shop." in reader.follow_production("age --decrypt")
+    restore = example_with("docs/production.md", "prod/client restore").block.text
+    assert "These tokens work again: ann, backup, pipeline, shop." in reader.run(answering("y", restore))
 
 
 def change_the_user_and_the_password(reader: Reader) -> None:

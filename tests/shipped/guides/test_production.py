@@ -1,10 +1,10 @@
 """Follows ``docs/production.md`` in a network namespace that has the guide's addresses.
 
 The same cluster goes through an upgrade, new tokens, a new CA and a restore, as the other guides
-describe them. Four ``applications`` run all the while.
+describe them. Four ``applications`` run all the while. A second cluster is behind nginx, and is
+rebuilt on new addresses.
 """
 
-import json
 import os
 import re
 import shutil
@@ -16,7 +16,9 @@ import pytest
 import yaml
 
 from tests.releases.sources import RELEASES, NoHistory, unpack
+from tests.shipped.guides.answering import answering
 from tests.shipped.guides.applications import KEYS, Applications
+from tests.shipped.guides.nginx import CONFIGS, program, whole_config
 from tests.shipped.guides.output import matches, plain
 from tests.support import document
 from tests.support.document import Example
@@ -26,10 +28,14 @@ GUIDE = "docs/production.md"
 
 FIRST_MACHINES = {"node1": "10.0.0.1", "node2": "10.0.0.2", "node3": "10.0.0.3"}
 FIRST_HOSTS = list(FIRST_MACHINES.values())
+NEW_HOSTS = ["10.0.1.1", "10.0.1.2", "10.0.1.3"]
+
+INSTANCES = ("proxied", "direct")
+"""The client folders of the service behind nginx."""
 
 ALIAS = "kv.example.com"
 
-DECRYPT = "age --decrypt --identity backup.key minicloud-Mon.ndjson.age"
+BACKUP = "minicloud-Mon.ndjson.age"
 
 CURL_OPTIONS = "--cacert $MINICLOUD_CLIENT/ca.pem --oauth2-bearer $(cat $MINICLOUD_CLIENT/token)"
 
@@ -43,7 +49,7 @@ class Operator:
     def __init__(self, terminal: Terminal) -> None:
         self.terminal = terminal
         self.applications = Applications(terminal, self.run)
-        self.unread = [each for each in document.examples(GUIDE) if each.block.mark != "systemd"]
+        self.unread = [each for each in document.examples(GUIDE) if not each.block.mark.startswith("systemd")]
         self.run("for n in 1 2 3 4 7 8; do ip address add 10.0.0.$n/32 dev lo; done")
 
     def run(self, commands: str) -> str:
@@ -53,15 +59,15 @@ class Operator:
         return plain(output)
 
     def read(self, words: str) -> Example:
-        """Return the guide's next example, which must have these words."""
-        example = self.unread.pop(0)
-        assert words in example.block.text, example.place
+        """Return the first example with these words that has not been read yet."""
+        example = next(each for each in self.unread if words in each.block.text)
+        self.unread.remove(example)
         return example
 
-    def follow(self, words: str) -> str:
-        """Run the guide's next example, and compare its output."""
+    def follow(self, words: str, typed: str = "") -> str:
+        """Run an example, answer its question with ``typed``, and compare its output."""
         example = self.read(words)
-        output = self.run(example.block.text)
+        output = self.run(answering(typed, example.block.text) if typed else example.block.text)
         assert example.output is None or matches(example.output.text, output), f"{example.place}:\n{output}"
         return output
 
@@ -84,11 +90,12 @@ class Operator:
             node = f"{variables} twistd -n minicloud --config {host}/node.yaml"
             self.run(f"({node} >> {host}.log 2>&1 & echo $! > {host}.pid)")
 
-    def restart_one_at_a_time(self, hosts: list[str], check: str = "cloudctl status --check") -> None:
+    def restart_one_at_a_time(self, hosts: list[str]) -> None:
         for host in hosts:
+            self.run(f"twistd minicloud --config {host}/node.yaml --check")
             self.stop(host)
             self.start(host)
-            self.wait_for(hosts, check)
+            self.wait_for(hosts)
 
     @contextmanager
     def until_reloaded(self, hosts: list[str], *files: str) -> Iterator[None]:
@@ -102,12 +109,12 @@ class Operator:
     def stop(self, host: str, signal: str = "TERM") -> None:
         self.run(f"kill -{signal} $(cat {host}.pid)\nwhile kill -0 $(cat {host}.pid) 2> /dev/null; do sleep 0.1; done")
 
-    def wait_for(self, hosts: list[str], check: str = "cloudctl status --check") -> None:
+    def wait_for(self, hosts: list[str]) -> None:
         """Wait until the voters are these machines, and then for the guide's check."""
         listed = " ".join(f"{host}:9001" for host in sorted(hosts))
         voters = "cloudctl members -o plain 2> /dev/null | grep voter | grep -o '10[0-9.]*:9001' | sort | xargs"
         ready = " && ".join(f"curl -sf -o /dev/null {CURL_OPTIONS} https://{host}:9001/readyz" for host in hosts)
-        self.run(f'until {ready} && [ "$({voters})" = "{listed}" ] && {check.strip()}; do sleep 0.5; done')
+        self.run(f'until {ready} && [ "$({voters})" = "{listed}" ] && cloudctl status --check; do sleep 0.5; done')
 
     def write_through_each(self, hosts: list[str], key: str, name: str = "") -> None:
         """Write through each node, at its own address or under the ``name`` of a load balancer. Read it through another."""
@@ -118,7 +125,7 @@ class Operator:
             assert self.run(f"{curl} https://{reader}:9001/kv/{key}").strip().endswith(host)
 
     def check_change(self, hosts: list[str], key: str) -> None:
-        self.wait_for(hosts, self.read("status --check").block.text)
+        self.wait_for(hosts)
         self.write_through_each(hosts, key)
         for host in hosts:
             config = yaml.safe_load((self.machine(host) / "node.yaml").read_text())
@@ -147,16 +154,19 @@ def start_last_release_and_upgrade(operator: Operator) -> None:
     operator.applications.check("upgraded")
 
 
-def set_up(operator: Operator) -> str:
+def set_up_backups(operator: Operator) -> str:
     """Connect to the cluster. Return the command for the nightly backup."""
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
     operator.follow("token create backup")
     assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
     operator.follow("age-keygen")
     operator.run(operator.read("install configs/backup.sh").block.text.replace("/opt/minicloud/bin/", ""))
-    back_up = "./" + command_in(operator.read("minicloud-backup backup-client").block.text).replace("/var/backups/", "")
+    back_up = command_in(operator.read("minicloud-backup backup-client").block.text)
+    return "./" + re.sub(r"/var/\S+/", "", back_up).replace("$(date +%a)", "Mon")
 
-    (job,) = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
+
+def scrape_and_run_a_nightly_job(operator: Operator) -> None:
+    job, _ = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
     ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
     for target in job["static_configs"][0]["targets"]:
         assert "tls_certificate_renew_in" in operator.run(
@@ -170,7 +180,6 @@ def set_up(operator: Operator) -> str:
     assert operator.run(nightly * 2).split() == ["ran"]
     # On a slow machine, the lock could otherwise expire before the backup, or after it.
     operator.run("cloudctl delete nightly")
-    return back_up
 
 
 def replace_tokens(operator: Operator) -> None:
@@ -228,7 +237,7 @@ def change(operator: Operator) -> list[str]:
     operator.check_change(hosts, "replaced")
 
     operator.copy_as_told(operator.follow(f"--renew --alias {ALIAS}"))
-    operator.restart_one_at_a_time(hosts, operator.read("status --check").block.text)
+    operator.restart_one_at_a_time(hosts)
     operator.write_through_each(hosts, "aliased", ALIAS)
     operator.applications.check("aliased")
 
@@ -248,7 +257,7 @@ def change(operator: Operator) -> list[str]:
 def restore(operator: Operator) -> None:
     applications = operator.applications
     applications.check("not-in-backup")
-    operator.run(f"{DECRYPT} | cloudctl restore - --yes")
+    operator.run(answering("y", f"cloudctl restore {BACKUP} --identity backup.key"))
     for name in ("run", "watch", "mirror"):
         applications.wait_for_value(name, "renewed")
     assert "The lock was lost" in applications.wait_for_end("lock")
@@ -261,13 +270,14 @@ def rebuild(operator: Operator, back_up: str) -> None:
     hosts = list(machines.values())
     old_secret = operator.run("cat prod/node1/secret")
     operator.follow("prod/node1/secret")
+    operator.read("--move node1=")  # These machines keep their addresses.
     for name, host in machines.items():
         operator.run(f"cp -r prod/{name} {host}")
         assert operator.run(f"cat {host}/secret") != old_secret
     operator.start(*hosts)
     operator.wait_for(hosts)
     assert "token" in operator.applications.wait_for_end("watch")
-    restored = operator.follow(f"{DECRYPT} | cloudctl restore - --all")
+    restored = operator.follow("prod/client restore", typed="y")
     assert "These tokens work again: ann, backup, shop-2." in restored
     assert "The lock was lost" in operator.applications.wait_for_end("lock")
     operator.applications.start("watch", "lock")
@@ -280,31 +290,138 @@ def rebuild(operator: Operator, back_up: str) -> None:
     assert operator.run("cloudctl get color").strip() == "blue"
 
 
-@pytest.mark.thorough
-def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(tmp_path: Path) -> None:
+def practise(operator: Operator) -> None:
+    """``MINICLOUD_CLIENT`` names the real cluster all the while."""
+    init, node = operator.read("init practice").block.text.splitlines()
+    operator.run(f"{init}\n({node} > practice.log 2>&1 & echo $! > practice.pid)")
+    operator.run("until cloudctl --client practice/client status --check; do sleep 0.5; done")
+    restore_and_list = answering("y", operator.read("practice/client restore").block.text)
+    printed = operator.run(restore_and_list)
+    assert "The cluster has 0 keys now." in printed
+    assert "shop/config/step" in printed
+    operator.stop("practice")
+
+    # Even with the real cluster's addresses, the practice's folder is of no use there.
+    operator.run("cp prod/client/servers practice/client")
+    assert "certificate" in operator.terminal.paste(restore_and_list)
+    assert operator.terminal.status != 0
+    operator.run("rm -r practice")
+
+
+@pytest.fixture
+def operator(tmp_path: Path) -> Iterator[Operator]:
     if not in_namespaces():
         pytest.skip("this system has no network namespaces (unshare)")
     if shutil.which("age") is None:
         pytest.skip("age is not installed")
-    assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "production"}
     with terminal_in(tmp_path) as terminal:
-        operator = Operator(terminal)
-        start_last_release_and_upgrade(operator)
-        back_up = set_up(operator)
-        replace_tokens(operator)
-        change_ca(operator)
-        hosts = change(operator)
+        yield Operator(terminal)
 
-        operator.run(back_up)
-        (backup,) = tmp_path.glob("minicloud-*.ndjson.age")
-        backup.rename(tmp_path / "minicloud-Mon.ndjson.age")
-        assert json.loads(operator.run(DECRYPT).splitlines()[0])["keys"] == 7 + len(KEYS) + 1, (
-            "the operator's keys, the applications', and the lock"
-        )
-        restore(operator)
-        for host in hosts:
-            operator.stop(host, "KILL")
-        operator.run("rm -r 10.0.0.?")
 
-        rebuild(operator, back_up)
-        assert operator.unread == []
+@pytest.mark.thorough
+def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(operator: Operator) -> None:
+    assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "systemd-check", "production"}
+    start_last_release_and_upgrade(operator)
+    back_up = set_up_backups(operator)
+    scrape_and_run_a_nightly_job(operator)
+    replace_tokens(operator)
+    change_ca(operator)
+    hosts = change(operator)
+
+    operator.run(back_up)
+    assert f": {7 + len(KEYS) + 1} keys" in operator.follow("--verify"), (
+        "the operator's keys, the applications', and the lock"
+    )
+    practise(operator)
+    restore(operator)
+    for host in hosts:
+        operator.stop(host, "KILL")
+    operator.run("rm -r 10.0.0.?")
+
+    rebuild(operator, back_up)
+    assert operator.unread == []
+
+
+def start_nginx(operator: Operator, hosts: list[str]) -> None:
+    """Start nginx in front of these machines, as ``docs/deployment.md`` says."""
+    folder = operator.machine("nginx")
+    (https,) = (block.text for block in document.blocks("docs/deployment.md") if block.language == "nginx")
+    config = (CONFIGS / "nginx.conf").read_text(encoding="utf-8")
+    config = config.replace("proxy_pass http://", "proxy_pass https://")
+    config = config.replace("listen 80;", https.replace("/etc/nginx/minicloud", str(folder)))
+    for example, host in zip(FIRST_HOSTS, hosts, strict=True):
+        config = config.replace(example, host)
+    # In the namespace, root is the only user.
+    (folder / "nginx.conf").write_text("user root;\n" + whole_config(folder, config), encoding="utf-8")
+    operator.run(f"({program('nginx')} -p {folder} -e stderr -c nginx.conf >> nginx.log 2>&1 & echo $! > nginx.pid)")
+
+
+def start_behind_nginx(operator: Operator) -> None:
+    operator.run(f"echo '127.0.0.1 localhost {ALIAS}' > hosts\nmount --bind hosts /etc/hosts")
+    init = operator.read("init prod --node").block.text.strip()
+    operator.copy_as_told(operator.run(f"{init} --alias {ALIAS}"))
+    operator.start(*FIRST_HOSTS)
+    operator.run("mkdir nginx\ncp prod/node1/ca.pem prod/node1/https*.pem nginx")
+    start_nginx(operator, FIRST_HOSTS)
+    operator.run(f'echo https://{ALIAS} > prod/client/servers\nexport MINICLOUD_CLIENT="$PWD/prod/client"')
+    operator.wait_for(FIRST_HOSTS)
+
+
+def name_nodes_directly(operator: Operator, hosts: list[str]) -> None:
+    (operator.terminal.folder / "direct/servers").write_text("".join(f"https://{host}:9001\n" for host in hosts))
+
+
+def start_service(operator: Operator) -> None:
+    """Start one instance that goes through nginx, and one that knows the nodes' addresses."""
+    operator.run("cloudctl put shop/config/step in-backup")
+    operator.run("cloudctl token create shop --read-prefix shop/ --prefix rollout/shop/ --to proxied")
+    operator.run("cp -r proxied direct")
+    name_nodes_directly(operator, FIRST_HOSTS)
+    for name in INSTANCES:
+        server = f"sh -c 'echo $STEP > {name}.seen; exec sleep 3600'"
+        instance = f"cloudctl --client {name} run shop/config/ --service shop -- {server}"
+        operator.run(f"( ({instance}; echo $? > {name}.status) < /dev/null > {name}.log 2>&1 & )")
+    wait_for_service(operator, "in-backup")
+
+
+def wait_for_service(operator: Operator, step: str) -> None:
+    for name in INSTANCES:
+        operator.applications.wait_for_value(name, step)
+    operator.run("cloudctl rollout shop --wait 2m --expect 2")
+
+
+@pytest.mark.thorough
+def test_behind_nginx_a_practice_changes_nothing_and_a_service_outlives_a_rebuild_elsewhere(operator: Operator) -> None:
+    start_behind_nginx(operator)
+    start_service(operator)
+    back_up = set_up_backups(operator)
+    operator.run(back_up)
+    assert int(operator.run("cat minicloud.prom").split()[-1]) > 0
+    operator.follow("--verify")
+
+    operator.run("cloudctl put color newer")
+    history = operator.run("cloudctl history color -o json")
+    practise(operator)
+    assert operator.run("cloudctl history color -o json") == history
+    assert operator.run("cloudctl get color").strip() == "newer"
+
+    for host in FIRST_HOSTS:
+        operator.stop(host, "KILL")
+        operator.run(f"rm -r {host}\nip address delete {host}/32 dev lo")
+    for host in NEW_HOSTS:
+        operator.run(f"ip address add {host}/32 dev lo")
+    operator.follow("prod/node1/secret")
+    printed = operator.follow("--move node1=")
+    assert f"still lists https://{ALIAS}" in printed
+    operator.copy_as_told(printed)
+    operator.start(*NEW_HOSTS)
+    operator.stop("nginx")
+    start_nginx(operator, NEW_HOSTS)
+    name_nodes_directly(operator, NEW_HOSTS)
+    operator.wait_for(NEW_HOSTS)
+    assert "The cluster has 0 keys now." in operator.follow("prod/client restore", typed="y")
+    assert operator.run("cloudctl get color").strip() == "blue"
+
+    operator.run("cloudctl put shop/config/step rebuilt")
+    wait_for_service(operator, "rebuilt")
+    operator.run(back_up)

@@ -61,3 +61,9 @@ def test_examples_that_apply_secrets_hide_all_values() -> None:
     commands = [each for each in _LOADING_A_FILE.findall(all_text()) if "secret" in (target_of(each) or "")]
     assert commands
     assert [each for each in commands if "--hide-values" not in each] == []
+
+
+def test_no_example_skips_the_question_of_a_restore() -> None:
+    commands = re.findall(r"cloudctl [^`\n]*\brestore [^`\n]+", all_text())
+    assert commands
+    assert [each for each in commands if "--yes" in each] == []
