@@ -4,5 +4,6 @@
 ``env_text`` parse the decoded text. They keep numbers as they are written, and their errors name
 the line. ``yaml_aliases`` limits how far the aliases of a YAML file may expand. ``entries`` reads
 one key with its value, in the format of an export. ``connection`` decides which cluster to use,
-from the options, the environment variables and a ``client_folder``.
+from the options, the environment variables and a ``client_folder``. ``handover`` records which of
+those variables a parent ``cloudctl`` has set.
 """

@@ -41,6 +41,20 @@ class ClientFolder:
 NO_FOLDER = ClientFolder("", "", "", None)
 
 
+@frozen
+class CredentialFile:
+    """A file that holds a token or a CA. A client may reread it to pick up a new value."""
+
+    path: str
+    """The absolute path. Symbolic links are not resolved, because a mounted secret is updated by
+    changing a link.
+    """
+    folder_servers: str = ""
+    """The servers that the client folder listed when it was first read. Empty if this file is not
+    in a client folder.
+    """
+
+
 def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) -> ClientFolder:
     """Read a client folder.
 

@@ -15,24 +15,22 @@ Two rules keep a token from being sent to the wrong place:
 - If the folder's servers use HTTPS, its token never goes over plain HTTP, and an address without a
   scheme means HTTPS.
 - When ``cloudctl`` starts a program, it can hand its connection to that program in the environment
-  variables above. It then records in MARKS_VARIABLE which variables it has set; these records are
-  called *marks*. If the program selects a different client folder, the variables that ``cloudctl``
-  has set are ignored.
+  variables above. If the program selects a different client folder, the variables that ``cloudctl``
+  has set are ignored. The module ``handover`` says which variables those are.
 """
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Iterable, Mapping
-from hashlib import sha256
 from pathlib import Path
 
-from attrs import asdict, field, frozen
+from attrs import field, frozen
 
 from minicloud.common.addresses import DEFAULT_SERVER
 from minicloud.common.limits import is_token
-from minicloud.inputs.client_folder import NO_FOLDER, TOKEN_FILE, ClientFolder, read_client_folder
+from minicloud.inputs.client_folder import NO_FOLDER, TOKEN_FILE, ClientFolder, CredentialFile, read_client_folder
+from minicloud.inputs.handover import Handover
 from minicloud.inputs.secret_lines import first_of
 from minicloud.inputs.token_file import read_token_file
 
@@ -40,20 +38,6 @@ SERVER_VARIABLE = "MINICLOUD_SERVER"
 TOKEN_VARIABLE = "AUTH_TOKEN"
 CLIENT_VARIABLE = "MINICLOUD_CLIENT"
 VARIABLES = (SERVER_VARIABLE, TOKEN_VARIABLE, CLIENT_VARIABLE)
-
-MARKS_VARIABLE = "CLOUDCTL_PASSED"
-"""The variable in which cloudctl records what it has passed to a program. It is a JSON object:
-
-``folder`` is the client folder that cloudctl has used.
-
-Each variable that cloudctl has set appears with a checksum of its value. If the checksum no longer
-matches, the program has set that variable itself.
-
-``https_token`` is the checksum of a token that must not be sent over plain HTTP. It is recorded
-here so that the token stays protected even if the program unsets MINICLOUD_CLIENT.
-
-``token_file`` has the path of the file from which the token came, and the token's checksum.
-"""
 
 OUTER_VARIABLE = "CLOUDCTL_OUTER_SERVER"
 """The variable that tells a child program which servers its parent cloudctl uses.
@@ -65,28 +49,11 @@ include the default server. Only ``fallback_warning`` reads it.
 _DESCRIPTOR_PATHS = ("/dev/stdin", "/dev/fd/", "/proc/self/")
 """A path with one of these prefixes refers to a different file in each process."""
 
-_CHECKSUM_DIGITS = 8
-"""The length of a checksum: enough to notice a change, but too short to reveal a token."""
-
 
 class HttpsToken(str):
     """A token that the clients send only over HTTPS."""
 
     __slots__ = ()
-
-
-@frozen
-class CredentialFile:
-    """A file that holds a token or a CA. A client may reread it to pick up a new value."""
-
-    path: str
-    """The absolute path. Symbolic links are not resolved, because a mounted secret is updated by
-    changing a link.
-    """
-    folder_servers: str = ""
-    """The servers that the client folder listed when it was first read. Empty if this file is not
-    in a client folder.
-    """
 
 
 @frozen(kw_only=True)
@@ -106,6 +73,12 @@ class ChosenCluster:
     """
     token_source: str = ""
     token_file: CredentialFile | None = None
+    follows_folder: bool = False
+    """Whether the servers came from the folder, directly or through a parent cloudctl."""
+    known_credentials: frozenset[str] = frozenset()
+    """The checksums of the tokens and CA certificates that are known to belong to the servers.
+    Empty if the servers have just been read from the folder, together with its token and CA.
+    """
 
     @property
     def ca_file(self) -> str | None:
@@ -141,19 +114,27 @@ def choose(
     """Choose the connection from the environment and the given options. Raises ValueError."""
     variables = variables_that_count(environ, folder_name)
     path = folder_name or variables.get(CLIENT_VARIABLE)
-    passed_file = _passed_token_file(environ, variables.get(TOKEN_VARIABLE, ""))
+    handover = Handover.read(environ)
+    passed_file = handover.token_file(variables.get(TOKEN_VARIABLE, ""))
     # If a parent cloudctl has handed us the token, tolerate an invalid token file in the folder.
     # The operator may be rewriting that file right now, and we already have a token to work with.
     needs_valid_token = passed_file is None or bool(folder_name)
     folder = read_client_folder(path, needs_valid_token=needs_valid_token) if path else NO_FOLDER
     preferred = folder if folder_name else NO_FOLDER
 
+    known_credentials: frozenset[str] = frozenset()
     if servers is not None:
         servers_source = "--server"
+        follows_folder = False
     elif SERVER_VARIABLE in variables and not preferred.servers:
-        servers, servers_source = variables[SERVER_VARIABLE], SERVER_VARIABLE
+        servers = variables[SERVER_VARIABLE]
+        servers_source = SERVER_VARIABLE
+        follows_folder = bool(path) and handover.has_folder(folder.path) and handover.has_folder_servers(servers)
+        known_credentials = handover.known_credentials()
     else:
-        servers, servers_source = folder.servers or DEFAULT_SERVER, folder.path
+        servers = folder.servers or DEFAULT_SERVER
+        servers_source = folder.path
+        follows_folder = bool(path)
 
     if token is not None:
         token_source = "an argument"
@@ -171,21 +152,20 @@ def choose(
         token_source = folder.path
         token_file = CredentialFile(os.path.join(folder.path, TOKEN_FILE), folder.servers) if path else None
 
-    addresses = _addresses_in(servers)
-    uses_https = any(map(is_https, _addresses_in(folder.servers)))
-    if uses_https:
-        addresses = tuple(each if "://" in each else f"https://{each}" for each in addresses)
+    uses_https = any(map(is_https, _split(folder.servers)))
     # Decide by the token's value, not by its source, because a script may have copied the folder's
     # token into AUTH_TOKEN.
-    if token and ((uses_https and token == folder.token) or _marks_in(environ).get("https_token") == _checksum(token)):
+    if token and ((uses_https and token == folder.token) or handover.has_https_token(token)):
         token = HttpsToken(token)
     return ChosenCluster(
-        servers=addresses,
+        servers=addresses_in(servers, folder.servers),
         token=token,
         folder=folder,
         servers_source=servers_source,
         token_source=token_source,
         token_file=token_file,
+        follows_folder=follows_folder,
+        known_credentials=known_credentials,
     )
 
 
@@ -224,35 +204,48 @@ def variables_that_count(environ: Mapping[str, str], folder_name: str | None = N
     different client folder.
     """
     variables = {name: environ[name] for name in VARIABLES if environ.get(name, "").strip()}
-    marks = _marks_in(environ)
+    handover = Handover.read(environ)
     path = folder_name or variables.get(CLIENT_VARIABLE)
-    if not marks or not path or _real_path(path) == marks.get("folder"):
+    if not path or handover.has_folder(path):
         return variables
-    return {name: text for name, text in variables.items() if marks.get(name) != _checksum(text)}
+    return {name: text for name, text in variables.items() if not handover.has_variable(name, text)}
 
 
 def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> dict[str, str]:
     """Return a copy of the environment that gives a child program exactly this connection."""
-    ours = {
+    values = {
         SERVER_VARIABLE: ",".join(connection.servers),
         TOKEN_VARIABLE: connection.exposed_token,
         CLIENT_VARIABLE: connection.folder.path,
     }
-    ours = {name: text for name, text in ours.items() if text}
-    earlier_marks = _marks_in(environ)
-    marks: dict[str, object] = {"folder": connection.folder.path and _real_path(connection.folder.path)}
-    if isinstance(connection.token, HttpsToken):
-        marks["https_token"] = _checksum(connection.token)
-    if connection.token_file is not None and connection.exposed_token:
-        marks["token_file"] = {**asdict(connection.token_file), "checksum": _checksum(connection.token)}
-    for name, text in ours.items():
-        is_users_own = environ.get(name) == text and earlier_marks.get(name) != _checksum(text)
-        if not is_users_own:
-            marks[name] = _checksum(text)
+    passed = {name: text for name, text in values.items() if text}
+    set_by_user = _variables_set_by_user(environ)
+    handover = _handover_of(connection)
+    for name, text in passed.items():
+        if set_by_user.get(name) != text:
+            handover.add_variable(name, text)
     # Keep empty variables. They select nothing, and a script under ``set -u`` would fail if they
     # were unset.
     others = {name: text for name, text in environ.items() if name not in VARIABLES or not text}
-    return others | ours | {MARKS_VARIABLE: json.dumps(marks)}
+    return others | passed | handover.as_variable()
+
+
+def _handover_of(connection: ChosenCluster) -> Handover:
+    handover = Handover()
+    handover.add_folder(connection.folder.path)
+    if isinstance(connection.token, HttpsToken):
+        handover.add_https_token(connection.token)
+    if connection.token_file is not None and connection.exposed_token:
+        handover.add_token_file(connection.token, connection.token_file)
+    if connection.follows_folder:
+        handover.add_folder_servers(",".join(connection.servers))
+        handover.add_known_credentials(connection.known_credentials)
+    return handover
+
+
+def _variables_set_by_user(environ: Mapping[str, str]) -> dict[str, str]:
+    handover = Handover.read(environ)
+    return {name: text for name, text in environ.items() if name in VARIABLES and not handover.has_variable(name, text)}
 
 
 def is_https(server: str) -> bool:
@@ -260,7 +253,14 @@ def is_https(server: str) -> bool:
     return server.lower().startswith("https://")
 
 
-def _addresses_in(servers: str | Iterable[str]) -> tuple[str, ...]:
+def addresses_in(servers: str | Iterable[str], folder_servers: str) -> tuple[str, ...]:
+    """Split lists of addresses. If the folder's servers use HTTPS, that is the default scheme."""
+    if any(map(is_https, _split(folder_servers))):
+        return tuple(each if "://" in each else f"https://{each}" for each in _split(servers))
+    return _split(servers)
+
+
+def _split(servers: str | Iterable[str]) -> tuple[str, ...]:
     lists = [servers] if isinstance(servers, str) else servers
     return tuple(address.strip() for each in lists for address in each.split(",") if address.strip())
 
@@ -271,31 +271,3 @@ def _token_in_variable(text: str) -> str:
         expected = "a token: one line of printable ASCII without spaces"
         raise ValueError(f"the environment variable {TOKEN_VARIABLE} must contain {expected}")
     return token
-
-
-def _passed_token_file(environ: Mapping[str, str], token: str) -> CredentialFile | None:
-    """Return the file that ``token`` came from, if a parent cloudctl supplied the token,
-    or None.
-    """
-    match _marks_in(environ).get("token_file"):
-        case {"path": str(path), "folder_servers": str(servers), "checksum": checksum} if checksum == _checksum(token):
-            return CredentialFile(path, servers)
-    return None
-
-
-def _marks_in(environ: Mapping[str, str]) -> Mapping[str, object]:
-    try:
-        marks = json.loads(environ.get(MARKS_VARIABLE) or "{}")
-    except (ValueError, RecursionError):
-        marks = None
-    if not isinstance(marks, dict):  # Ignoring damaged marks could lead to the wrong cluster.
-        raise ValueError(f"the environment variable {MARKS_VARIABLE} is not as cloudctl has set it; unset it")
-    return marks
-
-
-def _checksum(text: str) -> str:
-    return sha256(os.fsencode(text)).hexdigest()[:_CHECKSUM_DIGITS]
-
-
-def _real_path(folder: str) -> str:
-    return os.path.normcase(os.path.realpath(os.path.expanduser(folder)))

@@ -4,6 +4,7 @@ import os
 import shutil
 import sys
 from collections.abc import Callable, Iterator
+from itertools import permutations
 from pathlib import Path
 from typing import NamedTuple
 from unittest.mock import Mock, patch
@@ -409,6 +410,69 @@ def test_each_run_of_a_watch_gets_the_last_valid_token(shell: Surroundings, opti
     shell.started.side_effect = lambda *_: Path(file).write_text(next(later))
     shell.enter("watch", f"{options} --pass-connection --count 3")
     assert [call.args[1]["AUTH_TOKEN"] for call in shell.started.call_args_list] == ["first", "second", "second"]
+
+
+# Moved servers
+
+MOVED = "prod2:443 prod-token prod-ca"
+
+
+def move_prod(shell: Surroundings) -> None:
+    Path("prod/servers").write_text("https://prod2")
+    shell.network.servers.pop("prod:443", None)
+    shell.network.cut("prod:443")
+
+
+@pytest.mark.parametrize("command", ["lock", "watch"])
+def test_a_program_follows_the_folder_of_its_cloudctl(shell: Surroundings, command: str) -> None:
+    shell.enter(command, "--client prod --pass-connection")
+    shell.enter("watch", "--pass-connection")
+    move_prod(shell)
+    assert shell.target_of_cloudctl() == shell.target_of_python() == MOVED
+
+
+@pytest.mark.parametrize(("options", "exported"), [("-s https://prod", ""), ("", "MINICLOUD_SERVER=prod")])
+def test_a_job_keeps_servers_that_were_given_explicitly(shell: Surroundings, options: str, exported: str) -> None:
+    shell.enter("lock", f"--client prod {options}")
+    shell.export(exported)
+    move_prod(shell)
+    assert shell.cloudctl("put", "k", "v").status == 5
+
+
+def test_each_run_of_a_watch_gets_the_current_servers(shell: Surroundings) -> None:
+    shell.started.side_effect = lambda *_: move_prod(shell)
+    shell.enter("watch", "--client prod --pass-connection --count 3")
+    assert (os.environ["MINICLOUD_SERVER"], os.environ["AUTH_TOKEN"]) == ("https://prod2:443", "prod-token")
+
+
+@pytest.mark.parametrize("order", list(permutations(FOLDERS["test"])), ids=" ".join)
+def test_a_run_after_a_rewrite_for_another_cluster_gets_our_servers_and_token(shell: Surroundings, order) -> None:
+    names = iter([*order, "servers"])
+    shell.started.side_effect = lambda *_: shutil.copy(Path("test", next(names)), "prod")
+    shell.enter("watch", "--client prod --pass-connection --count 4")
+    assert (os.environ["MINICLOUD_SERVER"], os.environ["AUTH_TOKEN"]) == ("https://prod", "prod-token")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="links need a privilege")
+def test_a_job_keeps_its_cluster_if_the_folder_is_a_link_that_changes(shell: Surroundings) -> None:
+    Path("link").symlink_to("prod")
+    shell.enter("lock", "--client link")
+    Path("link").unlink()
+    Path("link").symlink_to("test")
+    assert shell.target_of_cloudctl().startswith("prod:443 prod-token")
+
+
+def test_the_shell_keeps_the_servers_that_a_line_has_found(shell: Surroundings, monkeypatch) -> None:
+    def lines():
+        move_prod(shell)
+        yield ["put", "k", "v"]
+        shell.network.dialled.clear()
+        yield ["put", "k", "v"]
+
+    monkeypatch.setattr("minicloud.cli.commands.shell._read_script", lines)
+    assert shell.cloudctl("--client", "prod", "shell").status == 0
+    assert shell.network.dialled == ["prod2:443"]
+    assert os.environ["MINICLOUD_SERVER"] == "https://prod2:443"
 
 
 # The default server

@@ -12,7 +12,8 @@ from threading import Thread
 import pytest
 
 from minicloud.client import OutcomeUnknown, TwistedClient, Unauthorized, Unavailable
-from minicloud.inputs.connection import MARKS_VARIABLE, VARIABLES
+from minicloud.inputs.connection import VARIABLES
+from minicloud.inputs.handover import HANDOVER_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.clients import CLIENTS, client_of
 from tests.support.scripted_servers import PUT_DONE, Network, document, problem
@@ -26,7 +27,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder.mkdir()
     (folder / "servers").write_text("https://a\nhttps://b\n")
     (folder / "token").write_text("old\n")
-    for name in (*VARIABLES, MARKS_VARIABLE):
+    for name in (*VARIABLES, HANDOVER_VARIABLE):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("MINICLOUD_CLIENT", str(folder))
     return folder

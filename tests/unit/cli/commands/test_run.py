@@ -9,6 +9,7 @@ import pytest
 
 from minicloud.cli.commands import run
 from minicloud.cli.settings import cache as cache_module
+from tests.support.client_folders import Folder
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
@@ -220,6 +221,27 @@ def test_a_cache_for_something_else_is_an_error(
     done = run_with(cloudctl, cache, *arguments)
     assert (done.status, len(started), cache.read_bytes()) == (1, 1, saved)
     assert reason in done.err
+
+
+@pytest.mark.parametrize(("response", "host"), [(listing(host="db2"), "db2"), (NO_LEADER, "db1")])
+def test_a_cache_moves_with_the_servers_even_if_no_settings_are_saved(
+    network: Network, cloudctl: Cloudctl, started: list, cache: Path, response, host: str
+) -> None:
+    folder = Folder(cache.with_name("client"))
+    folder.list("old")
+
+    def move(request):
+        folder.list("new")
+        return NO_LEADER(request)
+
+    network.serve("old:443", listing(host="db1"), always=move)
+    network.serve("new:443", always=response)
+    command = ("run", "shop/", "--client", str(folder.path), "--cache", str(cache), *PROGRAM)
+    cloudctl(*command)
+    cloudctl(*command)
+    network.servers.clear()
+    assert cloudctl(*command).status == 0
+    assert [each["HOST"] for each in started] == ["db1", host, host]
 
 
 def test_a_cache_still_fits_once_its_last_prefix_is_an_override(
