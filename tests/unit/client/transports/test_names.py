@@ -62,6 +62,20 @@ class Fake(TreqTransport):
         return self.now() - began
 
 
+@pytest.mark.parametrize(("listening", "tried"), [("127.0.0.1", ["127.0.0.1"]), ("::1", ["127.0.0.1", "::1"])])
+def test_localhost_is_tried_with_ipv4_first(listening, tried):
+    fake = Fake(localhost=(0, ["::1", "127.0.0.1"]))
+    dialled = []
+
+    async def send(server, request, token, timeout_s, read_timeout_s, addresses):
+        dialled.append(addresses[0])
+        return Response(server) if addresses[0] == listening else FailedAttempt(server, "refused", reached=False)
+
+    fake.send = send
+    fake.took_s(Methods(fake, "localhost").put("k", "v"))
+    assert dialled == tried
+
+
 @pytest.mark.parametrize(("servers", "most_s"), [("a", 5.1), ("a,b", 5.2), ("a,b,c", 6.2)])
 def test_a_slow_lookup_is_not_cut_off(servers, most_s):
     fake = Fake(a=(5, [UP]), b=(5, [UP]), c=(5, [UP]))
