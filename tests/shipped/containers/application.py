@@ -16,11 +16,15 @@ INSTANCES = 3
 
 ROLLOUT_TIMEOUT_S = 180
 
+CLOUDCTL = "docker compose exec node1 cloudctl"
+MAKE_TYPO = f"{CLOUDCTL} put shop/folder /svr"
+UNDO_IF_FAILED = f"{CLOUDCTL} rollout shop || {CLOUDCTL} undo shop/folder --yes"
+
 
 def check_application(engine: Engine) -> None:
     say("the guide: an application beside the demo")
     engine.set(AUTH_TOKEN="")
-    start, make_typo, undo = guide_blocks("sh", MARK)
+    (start,) = guide_blocks("sh", MARK)
     with TemporaryDirectory() as temporary:
         clone = Path(temporary, "clone")
         _save_files(clone)
@@ -29,13 +33,13 @@ def check_application(engine: Engine) -> None:
         check(f"there are {INSTANCES} instances", len(shops) == INSTANCES, shops)
         check("all serve once the wait has ended", _all_serve(engine, shops, "/"))
 
-        run_commands(engine, make_typo, clone)
+        run_commands(engine, MAKE_TYPO, clone)
         wait_for("each reports the typo", lambda: _count_reports() == INSTANCES, ROLLOUT_TIMEOUT_S)
         wait_for("all serve again", lambda: _all_serve(engine, shops, "/"))
         engine.run("restart", shops[0])
         wait_for("a restarted container serves despite the typo", lambda: _all_serve(engine, shops, "/"))
         wait_for("it has tried the typo, too", lambda: _count_reports() == INSTANCES, ROLLOUT_TIMEOUT_S)
-        run_commands(engine, undo, clone)
+        run_commands(engine, UNDO_IF_FAILED, clone)
         wait_for("the reports are gone", lambda: _count_reports() == 0)
 
         check("a good folder is stored", (response := put("node1", "shop/folder", b"/usr")).status == 200, response)
