@@ -26,6 +26,7 @@ from minicloud.web.options import (
     option,
 )
 from minicloud.web.reading import confirmed
+from minicloud.web.renewals import forward_renewal
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
 from minicloud.web.site import Site
@@ -117,4 +118,6 @@ def _finish(
 ) -> Result:
     if not isinstance(outcome, NodeError):
         return respond(site, command, outcome)
+    if isinstance(command, RenewLease):
+        return forward_renewal(site, request, command, outcome, partial(respond, site, command))
     return site.forwarder.try_leader(Failure(outcome), request)

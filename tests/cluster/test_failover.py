@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from minicloud import Client
 from tests.support.cluster import NAMES, Cluster, cluster_in, nodes_in, wait_for
 from tests.support.plain_http import Connection, NoResponse, Request, Response
 from tests.support.writers import assert_nothing_lost, load_on
@@ -111,3 +112,31 @@ def receive_in_background(*connections: Connection) -> Callable[[], list[Respons
     executor = ThreadPoolExecutor(len(connections))
     responses = executor.map(receive, connections)
     return lambda: list(responses)
+
+
+@pytest.mark.thorough
+def test_waits_for_a_lock_through_a_follower_outlast_a_frozen_leader(tmp_path: Path) -> None:
+    """A plain HTTP client is told soon. Our own client goes on waiting, and gets the lock."""
+    with ThreadPoolExecutor(2) as threads, cluster_in(tmp_path, follower_writes="forward") as cluster:
+        leader = cluster.leader()
+        follower = cluster.members[cluster.others(leader)[0]]
+
+        def take_with_our_client() -> None:
+            with Client(f"127.0.0.1:{follower.http_port}") as kv, kv.lock("printer", ttl=60, timeout_s=60) as lock:
+                kv.put("printed", b"yes", fence=lock)
+
+        def wait_for_waiters(count: int) -> None:
+            wait_for(lambda: follower.metrics()["kv_lock_waiters"] == count, f"{count} clients wait")
+
+        follower.succeed("POST", "/locks/printer?ttl=5m", b"first")
+        ours = threads.submit(take_with_our_client)
+        wait_for_waiters(1)
+        plain = threads.submit(follower.ask, "POST", "/locks/printer?ttl=1s", b"last")
+        wait_for_waiters(2)
+        cluster.freeze(leader)
+        assert plain.result().json()["code"] == "outcome_unknown"
+        assert not ours.done()
+        follower.succeed("DELETE", "/kv/printer")
+        ours.result()
+        assert follower.succeed("GET", "/kv/printed").body == b"yes"
+        cluster.thaw(leader)

@@ -343,8 +343,8 @@ def test_if_a_batch_cannot_be_sent_each_write_may_be_retried_and_frees_its_slot(
 
 
 def test_the_writes_of_a_batch_are_not_forwarded_a_second_time(scripted):
-    other = scripted.node("other")
-    scripted.follower.script += [NotLeader(other.member)] * 3
+    scripted.cluster.elect("node3")
+    scripted.node("node3").script += [NotLeader(scripted.leader.member)] * 3
     assert [response.problem for response in together(scripted, puts(2))] == ["not_leader"] * 2
     assert (batch_statuses(scripted), scripted.leader.calls) == ([200], [])
 

@@ -171,7 +171,7 @@ def test_the_timeout_is_forwarded(scripted_forwarding):
 def test_a_request_is_forwarded_only_once(scripted_forwarding):
     """Two nodes each believe that the other leads."""
     second = scripted_forwarding.cluster.nodes["node3"]
-    scripted_forwarding.follower.script.append(NotLeader(second.member))
+    scripted_forwarding.cluster.elect("node3")
     second.script.append(NotLeader(scripted_forwarding.follower.member))
     response = scripted_forwarding.ask("PUT", "/kv/a", body=b"x", node="follower")
     assert (response.code, response.problem) == (503, "not_leader")
