@@ -228,6 +228,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "batch_swaps_responses": (0, "calls are linearizable"),
     "batch_shares_a_token": (4, "a write is checked with its own token"),
     "lost_batch_is_sent_again": (72, "a write counts once"),
+    "follower_waits_for_a_former_leader": (2, "no request waits for a former leader"),
     "revoked_token_keeps_its_watch": (1, "a token works while it exists, and only within its prefixes"),
 }
 """For each bug, a seed that catches it (see ``hunt.plan_for``), and the violated invariant. Seeds change with the code under test;

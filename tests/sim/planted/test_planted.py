@@ -44,6 +44,7 @@ QUICK = (
     "mirror_trusts_a_lagging_node",
     "batch_swaps_responses",
     "batch_shares_a_token",
+    "follower_waits_for_a_former_leader",
 )
 """Bugs that are caught quickly. ``python -m tests.sim.planted`` hunts all bugs of the table."""
 

@@ -19,6 +19,8 @@
 ``tokens``          programs whose tokens are replaced and revoked
 ``consul``          programs that speak Consul's API
 ``together``        a program whose writes a follower forwards in a batch
+``patient``         a program without a timeout of its own
+``forwarding``      checks that no forwarded request waits for a former leader
 ``faults``          the faults that only these runs have
 ``hosts``           the machines of the programs
 ``servers``         the HTTP ports of the nodes

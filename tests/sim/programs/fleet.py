@@ -15,6 +15,7 @@ from tests.sim.programs import (
     holding,
     keys,
     paging,
+    patient,
     reading,
     reviewing,
     together,
@@ -94,6 +95,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     consul.consul_cas,
     consul.consul_lock,
     together.put_together,
+    patient.wait_patiently,
 )
 """By the ``kind`` of their request."""
 
@@ -178,7 +180,7 @@ class Fleet:
         """Start the program that a plan asks for."""
         host = self.host_for(request.pick)
         function = PROGRAMS[request.kind]
-        sends_with_treq = function.__module__ in (consul.__name__, together.__name__)
+        sends_with_treq = function.__module__ in (consul.__name__, together.__name__, patient.__name__)
         on_asyncio = host.uses_asyncio and not sends_with_treq
         self._running.append(request)
 

@@ -12,6 +12,7 @@ from tests.sim.faults import FAULTS
 from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
 from tests.sim.programs.faults import PROGRAM_FAULTS
 from tests.sim.programs.fleet import FOLLOWERS, NEED_TOKENS, PROGRAMS
+from tests.sim.programs.patient import PREPARE_S
 from tests.sim.settings import SimSettings
 
 STRETCHES = (1, 1, 1, 1, 4)
@@ -60,6 +61,15 @@ TOGETHER = "put_together"
 NEAR_FAULT_S = 0.02
 """How long before or after a fault such a program begins, so that the fault often meets its batch."""
 
+PATIENT = "wait_patiently"
+"""The program without a timeout. One of four runs has it, and loses its leader meanwhile."""
+
+LOST_MACHINE_FAULTS = ("stop", "isolate", "power")
+"""The faults that close no connection."""
+
+LOST_FOR_S = 4.5
+"""Longer than an election, plus the time for which a request may wait after it."""
+
 TTLS_MS = (400, 1000, 2000)
 
 
@@ -90,6 +100,12 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
     requests = _requests(random, settings, length_s, stretch)
     if seed % 3 != 2:
         requests += _batches(Random(f"batches of {seed}"), faults, length_s)
+    if seed % 4 == 2:
+        patient_random = Random(f"patience of {seed}")
+        lost_at_s = patient_random.uniform(PREPARE_S, length_s)
+        faults += _lost_leader(patient_random, kinds, lost_at_s)
+        requests += _patient_programs(patient_random, lost_at_s)
+        length_s = max(length_s, lost_at_s + LOST_FOR_S)
     faults.sort(key=lambda fault: fault.at_s)
     requests.sort(key=lambda request: request.at_s)
     return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
@@ -120,6 +136,20 @@ def _batches(random: Random, faults: Sequence[Fault], length_s: float) -> list[R
     return [Request(at_s, TOGETHER, "k0", random.random(), amount=random.random()) for at_s in times_s]
 
 
+def _lost_leader(random: Random, kinds: Sequence[str], at_s: float) -> list[Fault]:
+    """Return a fault of the leader's machine, if ``kinds`` allows one."""
+    allowed = [kind for kind in LOST_MACHINE_FAULTS if kind in kinds]
+    if not allowed:
+        return []
+    return [Fault(at_s=at_s, kind=random.choice(allowed), pick=0.0, for_s=LOST_FOR_S, amount=random.random())]
+
+
+def _patient_programs(random: Random, lost_at_s: float) -> list[Request]:
+    """Return two programs that write just before or after the leader is lost."""
+    times_s = [max(0.0, lost_at_s - PREPARE_S + random.uniform(-NEAR_FAULT_S, NEAR_FAULT_S)) for _ in range(2)]
+    return [Request(at_s, PATIENT, "k0", random.random(), amount=random.random()) for at_s in times_s]
+
+
 def _requests(random: Random, settings: SimSettings, length_s: float, stretch: int) -> list[Request]:
     def draw(kind: str, at_s: float) -> Request:
         return Request(
@@ -132,7 +162,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, TOGETHER)]
+    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, TOGETHER, PATIENT)]
     others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]

@@ -21,6 +21,8 @@ LATE_S = 1e-9
 DELAYS_A_TURN = 2
 """The length of a turn, in times that bytes travel."""
 
+KEEPALIVE_S = 3.0
+
 
 class Reactor:
     """The part of a reactor that clients and routes use: time, names and outgoing connections."""
@@ -32,6 +34,10 @@ class Reactor:
         self._tcp = tcp
         self._process = process
         self._clock = clock
+
+    def with_keepalive(self) -> Reactor:
+        """Return a reactor of the same process whose connections have TCP keepalive."""
+        return _KeepaliveReactor(self._tcp, self._process, self._clock)
 
     def dial(self, host: str, port: int, connected: Callable[[End | None], object]) -> None:
         """See ``Tcp.dial``."""
@@ -55,6 +61,26 @@ class Reactor:
         factory.startedConnecting(connector)
         self.dial(host, port, connector.connected)
         return connector
+
+
+class _KeepaliveReactor(Reactor):
+    """Drops a connection whose other end has been gone for a while, as after a loss of power."""
+
+    def dial(self, host: str, port: int, connected: Callable[[End | None], object]) -> None:
+        def begin(end: End | None) -> None:
+            connected(end)
+            if end is not None:
+                self._probe(end)
+
+        super().dial(host, port, begin)
+
+    def _probe(self, end: End) -> None:
+        if not end.is_open:
+            return
+        if end.other.is_open:
+            self.callLater(KEEPALIVE_S, self._probe, end)
+        else:
+            self.callLater(KEEPALIVE_S, end.drop)
 
 
 class _Connector:

@@ -6,6 +6,7 @@ Each write is sent once, and has no Idempotency-Key. So a write that a follower 
 from __future__ import annotations
 
 import json
+from collections.abc import Coroutine
 from functools import partial
 from http import HTTPStatus
 
@@ -16,6 +17,7 @@ from minicloud.client import ErrorResponse, OutcomeUnknown, ProblemDetails, Stor
 from minicloud.http.outgoing.sender import ClientResponse, NoResponse, NotSent, Sender
 from tests.sim.programs.consul import MAX_RESPONSE_BYTES
 from tests.sim.programs.program import Program, expect
+from tests.sim.programs.reactor import Reactor
 
 OWN_TOKEN = "a write is checked with its own token"
 
@@ -42,8 +44,12 @@ async def put_together(program: Program) -> None:
     admin_token = program.fleet.servers.admin_token
     tokens = [("(admin)", admin_token), *program.fleet.secrets.items()] if admin_token else [("(anonymous)", "")]
     chosen = program.random.choices(tokens, k=program.random.randint(*WRITES))
-    writes = [Deferred.fromCoroutine(_put(program, server, author, secret)) for author, secret in chosen]
-    for has_succeeded, outcome in await DeferredList(writes, consumeErrors=True):
+    await all_of(*(_put(program, server, author, secret) for author, secret in chosen))
+
+
+async def all_of(*tasks: Coroutine) -> None:
+    """Run tasks side by side until all have ended. Then raise the first error."""
+    for has_succeeded, outcome in await DeferredList(map(Deferred.fromCoroutine, tasks), consumeErrors=True):
         if not has_succeeded:
             outcome.raiseException()
 
@@ -52,7 +58,7 @@ async def _put(program: Program, server: str, author: str, secret: str) -> None:
     key = program.any_key()
     value = program.new_value()
     must_fail = program.random.random() < REFUSED_SHARE
-    headers = {"Connection": "close"}
+    headers = {}
     if secret:
         headers["Authorization"] = f"Bearer {secret}"
     if must_fail:
@@ -73,15 +79,24 @@ async def _put(program: Program, server: str, author: str, secret: str) -> None:
 
 
 async def _send(program: Program, server: str, key: str, value: bytes, headers: dict[str, str], note: str) -> Written:
-    """Raises the errors of our clients."""
     host = program.host
+    target = f"/kv/{key}?forward&timeout={host.timeout_s}s"
+    headers = headers | {"Minicloud-Note": note}
+    document = await send_once(host.reactor, server, "PUT", target, headers, value, timeout_s=host.timeout_s)
+    return Written(document["key"], document["revision"])
+
+
+async def send_once(
+    reactor: Reactor, server: str, method: str, target: str, headers: dict[str, str], body: bytes, *, timeout_s: float
+) -> dict:
+    """Send a request on a connection of its own, and return the JSON. Raises the errors of our clients."""
     try:
-        response = await Sender(host.reactor).fetch(
-            "PUT",
-            f"{server}/kv/{key}?forward&timeout={host.timeout_s}s",
-            [*headers.items(), ("Minicloud-Note", note)],
-            value,
-            timeout_s=host.timeout_s,
+        response = await Sender(reactor).fetch(
+            method,
+            server + target,
+            [("Connection", "close"), *headers.items()],
+            body,
+            timeout_s=timeout_s,
             max_bytes=MAX_RESPONSE_BYTES,
         )
     except NotSent:
@@ -91,7 +106,7 @@ async def _send(program: Program, server: str, key: str, value: bytes, headers: 
     document = json.loads(response.body)
     if response.status != HTTPStatus.OK:
         raise _error(response, document)
-    return Written(document["key"], document["revision"])
+    return document
 
 
 def _error(response: ClientResponse, document: dict) -> Exception:
