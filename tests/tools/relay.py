@@ -7,6 +7,7 @@ import select
 import socket
 import socketserver
 import threading
+from collections.abc import Callable
 
 from tests.support.ports import free_ports
 
@@ -20,6 +21,8 @@ class Relay(socketserver.ThreadingTCPServer):
     def __init__(self, target_port: int) -> None:
         (self.port,) = free_ports(1)
         self.is_cut = False
+        self.before_request: Callable[[bytes], object] = len
+        """Called with the bytes from the tool, before they are passed on."""
         self._target = ("127.0.0.1", target_port)
         super().__init__(("127.0.0.1", self.port), socketserver.BaseRequestHandler)
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -31,6 +34,8 @@ class Relay(socketserver.ThreadingTCPServer):
                 for source in select.select(list(other), [], [])[0]:
                     if not (data := source.recv(65536)):
                         return
+                    if source is request:
+                        self.before_request(data)
                     if not self.is_cut:
                         other[source].sendall(data)
 

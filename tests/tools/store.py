@@ -17,9 +17,12 @@ from tests.support import document
 from tests.support.cluster import Cluster
 from tests.support.plain_http import Response, ask_once
 from tests.tools.programs import TOKEN
+from tests.tools.relay import Relay
 
 GUIDE = "docs/consul.md"
 ADDRESS_IN_GUIDE = "127.0.0.1:9001"
+
+RENEWAL_LIMIT_S = 60
 
 KILL_INTERVAL_S = 9
 """Shorter than any session lives. If an election restarted the time of sessions, none would ever end."""
@@ -67,6 +70,21 @@ class Store:
         assert response.status in (200, 404), response
         found = response.json() if response.status == 200 else []
         return {entry["Key"]: entry | {"Value": base64.b64decode(entry["Value"] or "")} for entry in found}
+
+    def freeze_leader_before_renewal(self, network: Relay) -> None:
+        """Freeze the leader just before the next renewal in ``network`` reaches the node at ``port``."""
+        cluster = self.nodes
+        leader = cluster.leader()
+        assert cluster.members[leader].http_port != self.port, "the renewal goes through a follower"
+        is_frozen = threading.Event()
+
+        def freeze(request: bytes) -> None:
+            if request.startswith(b"PUT /v1/session/renew/") and not is_frozen.is_set():
+                cluster.freeze(leader)
+                is_frozen.set()
+
+        network.before_request = freeze
+        assert is_frozen.wait(RENEWAL_LIMIT_S), "the tool renews its session"
 
     @contextlib.contextmanager
     def losing_leaders(self) -> Iterator[list[str]]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests.support.cluster import wait_for
 from tests.tools.programs import TOKEN, Running, needs, real_consul, run, shell
+from tests.tools.relay import Relay
 from tests.tools.store import Store, example, snippet
 
 pytestmark = needs("consul", "curl")
@@ -18,6 +19,9 @@ touch "running/$NAME"
 until [ -e "may-end/$NAME" ]; do sleep 0.1; done
 rm "running/$NAME"
 """
+
+SESSION_LIFE_S = 30
+"""How long a session of ``consul lock`` lasts without a renewal: twice its TTL."""
 
 TIME_TO_INTRUDE_S = 2
 """How long contenders get to take a lock that they must not get."""
@@ -91,6 +95,20 @@ def test_a_lock_runs_one_job_at_a_time(store: Store, tmp_path: Path) -> None:
 
 def test_a_semaphore_runs_two_jobs_at_a_time(store: Store, tmp_path: Path) -> None:
     take_turns(store, tmp_path, snippet("consul-semaphore", store.port), places=2)
+
+
+def test_a_job_keeps_its_lock_if_the_leader_freezes_just_before_a_renewal(store: Store, tmp_path: Path) -> None:
+    command = snippet("consul-lock", store.port)
+    save_script(tmp_path / command.split()[-1], "touch running; until [ -e may-end ]; do sleep 0.1; done; touch done")
+    with Relay(store.port) as network:
+        variables = store.variables | {"CONSUL_HTTP_ADDR": f"127.0.0.1:{network.port}"}
+        with Running(shell(command), tmp_path / "lock.log", variables) as holder:
+            wait_for((tmp_path / "running").exists, "the job runs")
+            store.freeze_leader_before_renewal(network)
+            time.sleep(SESSION_LIFE_S)
+            (tmp_path / "may-end").touch()
+            assert holder.wait() == 0
+    assert (tmp_path / "done").exists()
 
 
 def test_a_watch_sees_each_change_under_its_prefix_and_no_other(store: Store, tmp_path: Path) -> None:

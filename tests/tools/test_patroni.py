@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -149,6 +150,14 @@ def test_the_replica_is_promoted_when_the_primary_dies(store: Store, pair: Pair)
     assert pair.second.notes == "one, two"
     assert store.entries("service/shop/leader")["service/shop/leader"]["Value"] == b"second"
     assert list(store.entries("service/shop/members/")) == ["service/shop/members/second"]
+
+
+def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: Store, pair: Pair) -> None:
+    store.freeze_leader_before_renewal(pair.first.network)
+    until = time.monotonic() + TIMES["ttl"] + TIMES["loop_wait"]
+    pair.wait_until(lambda: time.monotonic() > until, "the session would have ended without its renewals")
+    assert (pair.first.role, pair.second.role) == (PRIMARY, REPLICA)
+    assert "demot" not in pair.first.patroni.log
 
 
 def test_there_are_fail_overs_but_never_two_primaries_while_leaders_are_killed(store: Store, pair: Pair) -> None:
