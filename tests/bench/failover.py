@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import os
 import signal
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from statistics import median_low
 
-from attrs import define, field
+from attrs import define, evolve, field
 
-from tests.bench.run import Run, print_head, print_row
-from tests.support.cluster import NAMES, Cluster, cluster_in
+from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
+from tests.bench.run import Minicloud, Run, print_head, print_row
+from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
 from tests.support.processes import TWISTD
 
 SILENCES = 5
@@ -27,6 +30,9 @@ ATTEMPT_INTERVAL_S = 0.002
 
 ATTEMPT_TIMEOUT_S = 5.0
 RESPONSE_TIMEOUT_S = 30.0
+
+PATIENCE_S = 300.0
+"""The timeout of a patient client. It only ends a benchmark that hangs."""
 
 
 @define
@@ -50,9 +56,58 @@ def measure_failover(run: Run) -> None:
         print_head("if the leader", "times", "time to the next acknowledged write: median", "worst")
         for what, times, lose, restore in losses:
             outages_ms = [_outage_ms(cluster, f"{lose.__name__}-{n}", lose, restore) for n in range(times)]
-            print_row(what, times, f"{median_low(outages_ms):.0f} ms", f"{max(outages_ms):.0f} ms")
+            _print_outages(what, outages_ms)
         lost = cluster.count_lost_writes()
         assert not lost, f"{lost} of {len(cluster.acknowledged)} acknowledged writes are lost"
+    if hasattr(signal, "SIGSTOP"):
+        _measure_patient_clients(run)
+
+
+def _measure_patient_clients(run: Run) -> None:
+    """Add a row for each system, in which a client without a timeout writes through a follower."""
+    with contextlib.ExitStack() as stack:
+        writes = [(each, ("PUT", "/kv/key", b"value")) for each in stack.enter_context(run.versions())]
+        if run.peers:
+            etcd = stack.enter_context(etcd_in(run.new_folder()))
+            consul = stack.enter_context(consul_in(run.new_folder()))
+            gateway = evolve(etcd, name=etcd.name.replace("gRPC", "HTTP"))
+            writes.append((gateway, ("POST", "/v3/kv/put", b'{"key":"a2V5","value":"dmFsdWU="}')))
+            writes.append((consul, ("PUT", "/v1/kv/key", b"value")))
+        outages = run.alternate({system.name: partial(_patient_outage_ms, system, write) for system, write in writes})
+    for name, outages_ms in outages.items():
+        _print_outages(f"freezes, and a patient client writes through a follower of {name}", outages_ms)
+
+
+def _patient_outage_ms(system: Minicloud | Etcd | Consul, write: tuple[str, str, bytes]) -> float:
+    def write_until_acknowledged(port: int) -> None:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
+
+            def is_acknowledged() -> bool:
+                connection.request(*write)
+                response = connection.getresponse()
+                response.read()
+                return response.status == 200
+
+            wait_for(is_acknowledged, "a write is acknowledged", PATIENCE_S, ATTEMPT_INTERVAL_S)
+
+    leader = system.leader()
+    follower = system.follower()
+    for _ in range(WRITES_BEFORE):
+        write_until_acknowledged(follower)
+    lost_at = time.monotonic()
+    os.kill(system.pids[leader], signal.SIGSTOP)
+    try:
+        os.waitpid(system.pids[leader], os.WUNTRACED)  # Until all its threads have stopped.
+        write_until_acknowledged(follower)
+        outage_ms = (time.monotonic() - lost_at) * 1000
+    finally:
+        os.kill(system.pids[leader], signal.SIGCONT)
+    write_until_acknowledged(leader)
+    return outage_ms
+
+
+def _print_outages(what: str, outages_ms: list[float]) -> None:
+    print_row(what, len(outages_ms), f"{median_low(outages_ms):.0f} ms", f"{max(outages_ms):.0f} ms")
 
 
 def _outage_ms(cluster: Measured, name: str, lose: Callable[[str], None], restore: Callable[[str], None]) -> float:

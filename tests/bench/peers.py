@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, grpc_load, https_load, program, wrk
 from tests.support.certificates import Authority
@@ -67,6 +67,8 @@ class Etcd:
     """If it is set, the loads also log in as a user who has only the keys under PREFIX."""
     shares_connection: bool = False
     """Whether all clients use one connection, as the threads of a program do. Otherwise, each has its own."""
+    pids: Mapping[int, int] = field(factory=dict)
+    """The id of each process, by its client port."""
 
     def on_one_connection(self) -> Etcd:
         return evolve(self, name=f"{self.name} on one connection", shares_connection=True)
@@ -196,9 +198,10 @@ def etcd_in(
         ]
         for name in NAMES
     ]
-    with _running(folder, commands):
+    with _running(folder, commands) as pids:
         https = None if tls is None else tls.client_context()
-        running = Etcd(f"etcd {_version(etcd)}, gRPC", list(client_ports.values()), folder, https)
+        ports = list(client_ports.values())
+        running = Etcd(f"etcd {_version(etcd)}, gRPC", ports, folder, https, pids=dict(zip(ports, pids, strict=True)))
         if as_in_production:
             running.require_login()
         yield running
@@ -214,6 +217,8 @@ class Consul:
     https: ssl.SSLContext | None = None
     token: str = ""
     """What the clients of a load send."""
+    pids: Mapping[int, int] = field(factory=dict)
+    """The id of each process, by its HTTP port."""
 
     def leader(self) -> int:
         """Return the HTTP port of the leader, once all three servers vote."""
@@ -319,9 +324,14 @@ def consul_in(folder: Path, *, as_in_production: bool = False) -> Iterator[Consu
                 "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": SECRET, "agent": SECRET}},
             }
         (folder / f"{name}.json").write_text(json.dumps(config), encoding="utf-8")
-    with _running(folder, [[consul, "agent", "-config-file", f"{name}.json"] for name in NAMES]):
+    with _running(folder, [[consul, "agent", "-config-file", f"{name}.json"] for name in NAMES]) as pids:
         http_ports = {f"127.0.0.1:{own['server']}": own[scheme] for own in ports.values()}
-        running = Consul(f"Consul {_version(consul)}", http_ports, None if tls is None else tls.client_context())
+        running = Consul(
+            f"Consul {_version(consul)}",
+            http_ports,
+            None if tls is None else tls.client_context(),
+            pids=dict(zip(http_ports.values(), pids, strict=True)),
+        )
         yield running.with_token_for_loads() if as_in_production else running
 
 
@@ -331,16 +341,18 @@ def _version(path: str) -> str:
 
 
 @contextlib.contextmanager
-def _running(folder: Path, commands: Sequence[Sequence[str]]) -> Iterator[None]:
-    """Run servers, and kill them afterwards. An error in the block gets the end of their log."""
+def _running(folder: Path, commands: Sequence[Sequence[str]]) -> Iterator[list[int]]:
+    """Run servers, yield their process ids, and kill them afterwards. An error in the block gets the end of their log."""
     path = folder / "servers.log"
     with contextlib.ExitStack() as stack, path.open("ab") as log:
+        pids = []
         for command in commands:
             # Without the user's variables, which could add addresses or proxies.
             process = stack.enter_context(subprocess.Popen(command, cwd=folder, env={}, stdout=log, stderr=log))
             stack.callback(process.kill)
+            pids.append(process.pid)
         try:
-            yield
+            yield pids
         except AssertionError as error:
             error.add_note(path.read_text(encoding="utf-8", errors="replace")[-1000:])
             raise

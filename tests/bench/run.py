@@ -42,6 +42,11 @@ class Minicloud:
     def leading_node(self) -> Node:
         return self.cluster.members[self.cluster.leader()]
 
+    @property
+    def pids(self) -> dict[int, int]:
+        """The id of each process, by its HTTP port."""
+        return {node.http_port: node.process.pid for node in self.cluster.up}
+
     def leader(self) -> int:
         """Return the HTTP port of the leader."""
         return self.leading_node.http_port
