@@ -162,3 +162,21 @@ def test_the_system_s_lookup_does_not_hold_up_a_call_or_the_end_of_its_loop(kind
             kv.get("k")
     finally:
         ended.set()
+
+
+@pytest.mark.parametrize("server", ["10.1.1.1", "a"])
+@pytest.mark.parametrize("needs_time", [False, True])
+def test_a_failure_to_connect_leaves_the_other_connections_open(server, needs_time):
+    """A node that is too busy for handshakes would otherwise get even more of them."""
+
+    async def accept_nobody(server, *_):
+        await fake.pause(1)
+        return FailedAttempt(server, "no connection within 1 s", reached=False, needs_time=needs_time)
+
+    fake = Fake(a=(0, [UP, "::1"]))
+    kv = Methods(fake, server, timeout_s=3)
+    fake.took_s(kv.put("k", "v"))
+    fake.send = accept_nobody
+    with pytest.raises(Unavailable):
+        fake.took_s(kv.put("k", "v"))
+    assert fake.idle == {f"http://{server}:80": UP}
