@@ -125,16 +125,14 @@ def _read_segment(
         found = read_older_segment(files, number, start, successor[0].previous_bytes)
     else:
         found = content.newest = read_newest_segment(files, number, header, start)
-    segment = Segment(number, found.end, content.next_index, content.next_index - 1)
-    content.segments.append(segment)
+    content.segments.append(Segment(number, found.end, content.next_index))
     for payload, offset in zip(found.payloads, found.offsets, strict=True):
         try:
             entries = decode_record(bytes(payload))
         except WireError as error:
             # The checksum matches, so the record is not damaged: a newer version wrote it.
             raise UnsupportedFormat(files.describe(path), f"newer than {FORMAT} ({error})", f"up to {FORMAT}") from None
-        first, last = entries[0].index, entries[-1].index
+        first = entries[0].index
         if not content.put(entries):
             raise Damaged(files.describe(path), offset, f"entry {first} follows entry {content.next_index - 1}")
-        found.indexes.append((first, last))
-        segment.last_index = last
+        found.first_indexes.append(first)

@@ -97,8 +97,6 @@ class Segment:
     """How many bytes of the segment are valid."""
     first_index: int
     """The log index at which the segment begins. It is lowered if a record replaces entries before that index."""
-    last_index: int
-    """Index of the entry written last. Earlier records of this segment may have higher indexes, but those entries were replaced."""
 
     @property
     def path(self) -> str:
@@ -114,8 +112,8 @@ class SegmentContent:
     """The encoded entries of each record, in file order. Records without entries are omitted."""
     offsets: list[int] = Factory(list)
     """The offset of each of these records."""
-    indexes: list[tuple[int, int]] = Factory(list)
-    """First and last index in each of these records, once they are decoded."""
+    first_indexes: list[int] = Factory(list)
+    """The first index in each of these records, once they are decoded."""
     end: int = 0
     """Where the last valid record ends."""
     proven: int = 0

@@ -1,6 +1,7 @@
 """The history in a cluster: what the leader logs, and what a Forget leaves on the disks."""
 
 from base64 import b64encode
+from functools import partial
 
 import pytest
 
@@ -50,7 +51,7 @@ def has_secret(process):
 
 
 def has_secret_on_disk(process):
-    files = process.disk.files
+    files = process.disk.files.clone()  # Reading the original would count towards a planned crash.
     found = []
     for folder in ("log", "snapshots"):
         for name in names_in(files, folder):
@@ -199,6 +200,63 @@ def test_a_deposed_leader_clears_entries_that_were_never_committed():
     assert not has_secret(old)
     world.restart("n1")
     check(world)
+
+
+def forget_after_a_fail_over():
+    """Return a cluster that has just got a Forget. n1 has a segment with 300 replaced entries."""
+    world = cluster(snapshot_entries=None, segment_bytes=2**20)
+    propose(world, Put("k", SECRET))
+    propose(world, Put("k", b"new"))
+    old = leader_of(world)
+    assert has_secret_on_disk(old)
+    isolate(world, "n1")
+    for count in (300, 1):  # The restart moves only the last record to a new segment.
+        for _ in range(count):
+            old.run("test", old.node.submit, Put("job", b""), 0.1, lambda _: None)
+        world.run(0.02)
+    world.restart("n1")
+    assert world.process("n1").raft.log.last_index > 300
+    world.until(lambda: world.leader not in (None, old), 5.0)
+    rejoin(world, "n1")
+    settle(world)
+    propose(world, Forget("k"))
+    return world
+
+
+def write_until_n1_forgets(world):
+    """Write slowly, so that no snapshot covers the whole log. Return False if n1 crashes first."""
+    former = world.process("n1")
+    for _ in range(20):
+        propose(world, Put("beat", b""))
+        world.run(0.2)
+        if not former.is_up or not has_secret_on_disk(former):
+            return former.is_up
+    pytest.fail("n1 keeps the secret")
+
+
+def test_a_former_leader_forgets_although_its_replaced_entries_are_ahead_of_the_log():
+    world = forget_after_a_fail_over()
+    assert write_until_n1_forgets(world)
+    world.restart("n1")
+    check(world)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("crash", ["kill", "cut_power"])
+def test_a_former_leader_may_crash_at_any_file_operation_while_it_forgets(crash):
+    for operations in range(200):
+        world = forget_after_a_fail_over()
+        disk = world.machines["n1"].disk
+        disk.on_crash = partial(getattr(world, crash), "n1")
+        disk.crash_after(operations)
+        if write_until_n1_forgets(world):
+            assert operations > 10
+            return
+        assert world.start("n1") is not None, world.machines["n1"].refusal
+        settle(world)
+        assert write_until_n1_forgets(world)
+        check(world)
+    pytest.fail("the clean-up never ended")
 
 
 def test_a_node_that_was_down_forgets_when_it_is_back():

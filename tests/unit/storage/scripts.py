@@ -72,6 +72,20 @@ def dropping(pair: Pair) -> None:
         pair.sync()
 
 
+def dropping_replaced(pair: Pair) -> None:
+    """A compaction of segments whose entries were replaced by a record that is not synced yet."""
+    _new_cluster(pair)
+    for first in range(2, 26, 8):
+        pair.append(entries(first, first + 7))
+        pair.sync()
+    pair.take_snapshot(meta(3))
+    pair.append(entries(4, 5, term=2))
+    pair.compact(3)
+    for index in range(6, 9):
+        pair.append([entry(index, 2)])
+        pair.sync()
+
+
 def snapshot_before_sync(pair: Pair) -> None:
     """A snapshot of an entry that is committed, but not synced on this disk yet."""
     _new_cluster(pair)
@@ -102,4 +116,4 @@ def installing(pair: Pair) -> None:
     pair.close()
 
 
-SCRIPTS = [writing, compacting, dropping, snapshot_before_sync, installing]
+SCRIPTS = [writing, compacting, dropping, dropping_replaced, snapshot_before_sync, installing]

@@ -192,6 +192,21 @@ def test_compacted_segments_are_removed_one_at_a_time(files):
     assert len(log_files(files)) == count - 3
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(("covered", "first_kept"), [(8, 1), (9, 10), (11, 10)])
+def test_replaced_entries_do_not_keep_a_segment(files, restarts, covered, first_kept):
+    log = [*entries(1, 9), *entries(10, 12, term=2)]
+    storage = open_in_cluster(files, segment_bytes=1 << 20)
+    append_synced(storage, entries(1, 60))
+    storage.begin_segment()
+    append_synced(storage, log[9:])
+    if restarts:
+        storage = reopened(storage, files)
+    take_snapshot(storage, meta(covered, log[covered - 1].term))
+    storage.compact(covered)
+    assert reopened(storage, files).recovered.entries == tuple(log[first_kept - 1 :])
+
+
 def test_the_newest_segment_is_never_removed(files):
     storage = open_in_cluster(files, segment_bytes=1 << 20)
     append_synced(storage, entries(1, 20))
