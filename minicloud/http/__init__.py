@@ -1,9 +1,11 @@
-"""A generic HTTP/1.1 server, and the HTTP client of the nodes and of ``cloudctl``.
+"""The HTTP/1.1 server of a node, and the HTTP client of the nodes and of ``cloudctl``.
+
+The routes are in :mod:`minicloud.web`.
 
 Read the server in this order:
 
 - ``messages``: request and response types.
-- ``problems``: every kind of error response.
+- ``problems``: every kind of error response, including the store's error codes.
 - ``reader``: parses bytes into requests. ``header_cache`` avoids most of that parsing.
 - ``exchange``: takes a request through the application.
 - ``connection``: serves one client.
