@@ -105,6 +105,7 @@ def test_a_node_and_cloudctl_run_from_any_folder(way: str, source: Path, tmp_pat
 
 NEW_MACHINE = f"""\
 ip address add 10.0.0.1/24 dev lo
+systemctl start dbus
 export PATH=/mnt/python/bin:$PATH LD_LIBRARY_PATH=/mnt/python/lib PYTHONPATH=/mnt/packages
 export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
 export MINICLOUD_BOOTSTRAP_EXPECT=1 MINICLOUD_JOIN_URL=[]
