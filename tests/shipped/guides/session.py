@@ -12,7 +12,6 @@ All guides share one session, and so one cluster. The mark after the language of
 ``confirmed``      the last command asks, and the reader agrees; the output leaves out the question
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
-``beside``         the same, but the output is this command's own
 ``NAME.yaml``      save the block as this file, as for any mark with a dot
 ``install`` …      another file tests the block: see ``ELSEWHERE``
 =================  ==========================================================================
@@ -131,8 +130,6 @@ class Session:
             printed = self._terminal.paste(f"{{ {self._script(example)}\n}} > meanwhile.log 2>&1")
             assert self._terminal.status == 0, (self._terminal.folder / "meanwhile.log").read_text(encoding="utf-8")
             return self._wait_for(example, printed)
-        if block.mark == "beside":
-            return self._run(example)
         self.stop_endless_command()
         if "." in block.mark:
             (self._terminal.folder / block.mark).write_text(block.text, encoding="utf-8")
