@@ -167,6 +167,15 @@ def test_without_a_name_it_shows_the_services_that_the_token_may_read(records, c
     assert cloudctl("rollout").status == 4
 
 
+def test_a_token_for_the_records_alone_still_works_but_a_wait_warns(records, cloudctl, tmp_path) -> None:
+    narrow = token_file(cloudctl, tmp_path, "narrow", "--read-prefix", "rollout/shop/lock/instances/")
+    records.later(1, "web1", "current")
+    done = cloudctl("rollout", "shop", "--wait", "1m", "--token-file", narrow)
+    assert done.status == 0
+    assert done.err.count("misses processes that are still stopping") == 1
+    assert cloudctl("rollout", "shop", "--token-file", narrow).status == 0
+
+
 def test_a_token_without_the_right_gets_an_error_and_no_remark(records, cloudctl, tmp_path) -> None:
     records.now("web1", "down")
     weak = token_file(cloudctl, tmp_path, "weak", "--prefix", "shop/")
