@@ -300,6 +300,16 @@ def test_verify_describes_a_backup_and_contacts_no_cluster(network: Network, clo
     assert (done.status, refused.status, refused.out, network.seen) == (0, 1, b"", [])
 
 
+def test_verify_works_when_the_client_folder_is_lost(
+    cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MINICLOUD_CLIENT", str(file.parent / "lost"))
+    assert json.loads(cloudctl("-o", "json", "restore", str(file), "--verify").out)["keys"] == 2
+    refused = cloudctl("restore", str(file), "--yes")
+    assert refused.status == 2
+    assert "expected the folder 'client'" in refused.err
+
+
 @pytest.fixture
 def encrypted_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A backup for ``right.key``, with a name that a shell or a parser of options would misread."""
