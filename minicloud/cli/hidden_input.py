@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import getpass
 import os
+import re
 import sys
 
 import click
@@ -13,6 +14,11 @@ from minicloud.common.text import printable
 
 _LINUX_LINE_BYTES = 4095
 """A Linux terminal silently cuts a longer line to this length."""
+
+_CONTROL_CHARACTER = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
+"""Any control character except the tab. A hidden prompt receives these from keys that it does not
+handle. For example, Ctrl+V in the classic console of Windows types 0x16 instead of pasting.
+"""
 
 
 def ask_for_value(key: str) -> bytes:
@@ -31,6 +37,11 @@ def ask_for_value(key: str) -> bytes:
         raise click.ClickException("the value is not text in the terminal's encoding. Nothing was stored.") from None
     if not value:
         raise click.ClickException("the value is empty. Nothing was stored.")
+    if _CONTROL_CHARACTER.search(value):
+        raise click.ClickException(
+            "the value has a control character, as from Ctrl+V or an arrow key. "
+            "To paste, use a right click or the terminal's menu. Nothing was stored."
+        )
     if sys.platform == "linux" and len(value) >= _LINUX_LINE_BYTES:
         raise click.ClickException("the value is too long for a terminal, so give it as @FILE. Nothing was stored.")
     return value

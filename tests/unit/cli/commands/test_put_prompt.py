@@ -11,7 +11,7 @@ from tests.unit.cli.in_process import Cloudctl, Terminal, pipe_in
 from tests.unit.cli.real_routes import simulated_cluster
 
 
-@pytest.mark.parametrize("typed", [" café 🔑 ", "-", "@file"])
+@pytest.mark.parametrize("typed", [" café 🔑 ", "-", "@file", "a\tb"])
 def test_the_answer_is_stored_as_typed(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, typed: str
 ) -> None:
@@ -20,6 +20,19 @@ def test_the_answer_is_stored_as_typed(
     monkeypatch.setattr("getpass.getpass", lambda question: typed)
     assert cloudctl("put", "password", "--prompt").status == 0
     assert world.value("password") == typed.encode()
+
+
+@pytest.mark.parametrize("typed", ["\x16", "huntr\x1b[De", "huntr\x08er"], ids=["Ctrl+V", "arrow", "backspace"])
+def test_a_key_that_the_prompt_does_not_handle_leaves_the_old_password(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, typed: str
+) -> None:
+    world = simulated_cluster(network, monkeypatch)
+    cloudctl("put", "password", "old")
+    monkeypatch.setattr("sys.stdin", Terminal())
+    monkeypatch.setattr("getpass.getpass", lambda question: typed)
+    refused = cloudctl("put", "password", "--prompt")
+    assert (refused.status, world.value("password")) == (1, b"old")
+    assert "right click" in refused.err
 
 
 @pytest.mark.parametrize(
