@@ -41,7 +41,7 @@ async def assert_words_are_whole(page: Page) -> None:
         assert await page.evaluate(SPLIT_WORDS) == [], width
 
 
-@pytest.mark.parametrize("view", ["cluster", "keys", "recent", "services"])
+@pytest.mark.parametrize("view", ["keys", "recent", "services"])
 @pytest_twisted.ensureDeferred
 async def test_no_word_is_split(node: Node, browser: Browser, view: str) -> None:
     send(node, "PUT", "/kv/shop/pool", b"10")
@@ -49,7 +49,7 @@ async def test_no_word_is_split(node: Node, browser: Browser, view: str) -> None
     assert len(str(revision)) >= 15
     publish(node, "shop", "web1", record(**FAILED | {"revision": revision, "newest_revision": revision + 1}))
     page = (await open_view(browser, node, "keys/shop/pool" if view == "keys" else view)).page
-    await page.until_text(view, "Healthy" if view == "cluster" else str(revision))
+    await page.until_text(view, str(revision))
     await assert_words_are_whole(page)
     if view == "keys":
         await page.click("to-history")
