@@ -59,7 +59,7 @@ class KeysPage:
 
     def requests(self) -> list[str]:
         """Return the URLs of the requests to /kv, without those that the header sends for the services."""
-        return [url for url in self.page.requests.values() if "/kv" in url and "%2Flock%2Finstances%2F" not in url]
+        return [url for url in self.page.requests.values() if "/kv" in url and "contains=%2Flock%2F" not in url]
 
     async def rows(self) -> list[list[str]]:
         """Return the level, name and note of each row in the document."""
