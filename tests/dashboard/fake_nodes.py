@@ -121,7 +121,11 @@ class FakeNodes:
         """Close a node's port and its connections, as if its process had ended."""
         port = self.ports.pop(node_id)
         await port.stopListening()
-        await port.factory.shut_down(0.0)
+        stopped = port.factory.shut_down(0.0)
+        # Close them in this turn. Otherwise, a quick browser could ask again, and get a 503.
+        for connection in list(port.factory.connections):
+            connection.abort()
+        await stopped
 
     async def stop_all(self) -> None:
         for node_id in list(self.ports):
