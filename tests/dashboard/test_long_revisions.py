@@ -1,10 +1,12 @@
 """No view splits a word for a revision of 15 digits, which follows a restore into a new cluster."""
 
 from collections.abc import Iterator
+from io import BytesIO
 
 import pytest
 import pytest_twisted
 
+from minicloud import Client
 from tests.dashboard.browser import Browser, Page
 from tests.dashboard.real_node import TOKEN, node_with_token, open_view, send
 from tests.dashboard.services_page import FAILED, publish, record
@@ -30,7 +32,9 @@ def node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> 
     with node_with_token(tmp_path_factory.mktemp("other")) as other:
         backup = other.ask("GET", "/raft/backup", Authorization=f"Bearer {TOKEN}").body
     with node_with_token(tmp_path_factory.mktemp("node")) as node:
-        assert "code" not in send(node, "POST", "/raft/restore", backup, Content_Type="application/x-ndjson")
+        # After a slow start, a node asks for a restore to be sent again. Our client does that.
+        with Client(f"{node.host}:{node.http_port}", token=TOKEN) as kv:
+            kv.restore(BytesIO(backup))
         yield node
 
 
