@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 import pytest_twisted
 
+from minicloud import Client
 from minicloud.cli.commands.keys import KEYS_IN_ONE_DELETE
 from tests.dashboard.browser import Browser
 from tests.dashboard.held_responses import INTERCEPT
@@ -43,7 +44,8 @@ def node(shared_node: Node) -> Node:
 
 def store(node: Node, *keys: str) -> None:
     lines = "".join(json.dumps({"key": key, "value": "v"}) + "\n" for key in keys)
-    send(node, "POST", "/kv", lines.encode(), Content_Type="application/x-ndjson")
+    with Client(f"{node.host}:{node.http_port}", token=TOKEN) as kv:
+        kv.import_lines(lines.encode())
 
 
 def count(node: Node, prefix: str = "shop/") -> int:
