@@ -40,7 +40,7 @@ def forward_renewal(
     If this node becomes the leader, it renews the lease itself, and ``respond`` makes the response.
     """
     node = site.node
-    first_leader_id = node.leader_id
+    first_leader = (node.leader_id, node.term)
 
     async def repeat(timeout_s: float) -> Any:
         # If this process was paused, the client may be long gone, and its lease should expire.
@@ -59,7 +59,7 @@ def forward_renewal(
         if not isinstance(problem, Problem) or problem.code not in _WITHOUT_RESPONSE:
             return failure
         left_s = request.started_at + request.options.timeout_s - site.now()
-        if node.leader_id == first_leader_id or left_s <= 0:
+        if (node.leader_id, node.term) == first_leader or left_s <= 0:
             return failure
         drop_traceback(failure)
         repeated = Deferred.fromCoroutine(repeat(left_s))

@@ -25,7 +25,7 @@ LOOK_S = 0.1
 @define
 class _Forwarded:
     what: str
-    leader_id: str | None
+    term: int
     is_waiting: bool = True
     is_leader_replaced: bool = False
     waited_s: float = 0.0
@@ -40,23 +40,19 @@ class WatchedSender(Sender):
         self._process = process
 
     async def fetch(self, method: str, url: str, *arguments: Any, **options: Any) -> ClientResponse:
-        forwarded = _Forwarded(f"{method} {url}", self._process.raft.leader_id or self._member_at(url))
+        forwarded = _Forwarded(f"{method} {url}", self._process.raft.current_term)
         self._process.world.clock.call_in(LOOK_S, self._look, forwarded)
         try:
             return await super().fetch(method, url, *arguments, **options)
         finally:
             forwarded.is_waiting = False
 
-    def _member_at(self, url: str) -> str | None:
-        members = self._process.raft.configuration.members
-        return next((member.node_id for member in members if f"//{member.http_addr}/" in url), None)
-
     def _look(self, forwarded: _Forwarded) -> None:
         process = self._process
         world = process.world
         if not (forwarded.is_waiting and process.is_up):
             return
-        if process.raft.leader_id not in (None, forwarded.leader_id):
+        if process.raft.leader_id is not None and process.raft.current_term > forwarded.term:
             forwarded.is_leader_replaced = True
             world.reached.add("requests to a former leader")
         if forwarded.is_leader_replaced and not process.is_held:

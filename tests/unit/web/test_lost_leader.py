@@ -206,6 +206,15 @@ def test_the_second_renewal_reports_a_lease_that_has_ended(scripted, new_leader)
     assert connection.response().problem == "lease_not_found"
 
 
+def test_a_leader_that_is_elected_again_after_a_power_loss_counts_as_a_new_one(scripted):
+    put, _ = hanging_put(scripted)
+    renewal, _ = hanging_renewal(scripted)
+    scripted.follower.term += 1
+    scripted.cluster.elect("node1")
+    wait(scripted, 1.5)
+    assert [response.code for response in put.responses + renewal.responses] == [504, 200]
+
+
 def test_a_renewal_is_not_repeated_after_its_timeout(scripted):
     connection, _ = hanging_renewal(scripted, "1s")
     scripted.cluster.elect("node3")
