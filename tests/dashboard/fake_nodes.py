@@ -37,7 +37,7 @@ class FakeNodes:
     """The nodes, and the leader's knowledge of its followers: which are down, and their lag."""
 
     def __init__(self, token: str = "", auth_reads: bool = False) -> None:
-        self.cluster = StandInCluster()
+        self.cluster = StandInCluster(scripts_reads=False)
         self.down: set[str] = set()
         self.lag: dict[str, int | None] = {}
         self.clock_step_s = 0.0
