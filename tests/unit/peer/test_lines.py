@@ -168,7 +168,7 @@ def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
     first, *pieces, urgent = transport.value().split(NEWLINE)[:-1]
     assert (first, urgent) == (b"first", b"urgent")
     assert sum(len(piece[1:]) for piece in pieces) == FIRST_BYTES and all(piece.startswith(PIECE) for piece in pieces)
-    while protocol.confirmed():
+    while protocol.take_confirmation():
         pass
     *pieces, last = [line for line in transport.value().split(NEWLINE)[1:-1] if line != b"urgent"]
     assert last == b"last"

@@ -27,7 +27,7 @@ class SlowLink:
                 self.longest_wait_s = max(self.longest_wait_s, self.free_s - self.now_s)
                 self.arrivals.append(self.free_s + self.way_s)
             self.now_s = self.arrivals.pop(0)
-            assert self.window.confirmed()
+            assert self.window.take_confirmation()
         return self.now_s - begin_s
 
 
@@ -61,7 +61,7 @@ def test_small_messages_do_not_widen_the_window():
 
 
 def test_an_unexpected_confirmation_is_noticed():
-    assert not Window(lambda: 0.0).confirmed()
+    assert not Window(lambda: 0.0).take_confirmation()
 
 
 def test_the_first_megabyte_takes_three_round_trips_on_a_far_and_fast_link():
