@@ -88,7 +88,7 @@ class ChosenCluster:
         return self.folder.ca_file if any(map(is_https, self.servers)) else None
 
     @property
-    def exposed_token(self) -> str:
+    def sendable_token(self) -> str:
         """The token that may be sent to these servers.
 
         It is empty if the token is restricted to HTTPS and one of the servers uses plain HTTP.
@@ -120,13 +120,13 @@ def choose(
     # The operator may be rewriting that file right now, and we already have a token to work with.
     needs_valid_token = passed_file is None or bool(folder_name)
     folder = read_client_folder(path, needs_valid_token=needs_valid_token) if path else NO_FOLDER
-    preferred = folder if folder_name else NO_FOLDER
+    explicit_folder = folder if folder_name else NO_FOLDER
 
     known_credentials: frozenset[str] = frozenset()
     if servers is not None:
         servers_source = "--server"
         follows_folder = False
-    elif SERVER_VARIABLE in variables and not preferred.servers:
+    elif SERVER_VARIABLE in variables and not explicit_folder.servers:
         servers = variables[SERVER_VARIABLE]
         servers_source = SERVER_VARIABLE
         follows_folder = bool(path) and handover.has_folder(folder.path) and handover.has_folder_servers(servers)
@@ -143,7 +143,7 @@ def choose(
         token = read_token_file(token_path)
         token_source = "--token-file"
         token_file = named_file(token_path, folder)
-    elif TOKEN_VARIABLE in variables and not preferred.token:
+    elif TOKEN_VARIABLE in variables and not explicit_folder.token:
         token = _token_in_variable(variables[TOKEN_VARIABLE])
         token_source = TOKEN_VARIABLE
         token_file = passed_file
@@ -215,7 +215,7 @@ def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> di
     """Return a copy of the environment that gives a child program exactly this connection."""
     values = {
         SERVER_VARIABLE: ",".join(connection.servers),
-        TOKEN_VARIABLE: connection.exposed_token,
+        TOKEN_VARIABLE: connection.sendable_token,
         CLIENT_VARIABLE: connection.folder.path,
     }
     passed = {name: text for name, text in values.items() if text}
@@ -235,7 +235,7 @@ def _handover_of(connection: ChosenCluster) -> Handover:
     handover.add_folder(connection.folder.path)
     if isinstance(connection.token, HttpsToken):
         handover.add_https_token(connection.token)
-    if connection.token_file is not None and connection.exposed_token:
+    if connection.token_file is not None and connection.sendable_token:
         handover.add_token_file(connection.token, connection.token_file)
     if connection.follows_folder:
         handover.add_folder_servers(",".join(connection.servers))
