@@ -45,7 +45,7 @@ class ResourceMeter:
         self._last = _Measurement()
         self._set_aside: list[str] = []
 
-    def describe(self, status: RaftStatusDocument) -> None:
+    def fill_in(self, status: RaftStatusDocument) -> None:
         """Fill in the memory and disk fields of ``status`` from a recent measurement.
 
         A field is None if it could not be measured, for example for lack of file descriptors.

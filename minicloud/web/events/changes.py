@@ -51,16 +51,16 @@ class _Reachability:
     contact: _LeaderContact = _LeaderContact.UNKNOWN
     is_down: bool = False
 
-    def poll_succeeded(self, contact: _LeaderContact) -> str | None:
+    def http_responded(self, contact: _LeaderContact) -> str | None:
         self.contact = contact
         return self._change_to(is_down=contact is _LeaderContact.LOST)
 
-    def poll_failed(self, contact: _LeaderContact) -> str | None:
+    def http_failed(self, contact: _LeaderContact) -> str | None:
         if contact is not _LeaderContact.UNKNOWN:
             self.contact = contact
         return self._change_to(is_down=True)
 
-    def not_polled(self, contact: _LeaderContact) -> str | None:
+    def http_unknown(self, contact: _LeaderContact) -> str | None:
         if contact in (_LeaderContact.UNKNOWN, self.contact):
             return None
         is_new_outage = self.contact is _LeaderContact.ALIVE and contact is _LeaderContact.LOST
@@ -165,5 +165,5 @@ class ChangeLog:
         known = self._reachability.setdefault(member.node_id, _Reachability())
         responds = self._responds(member)
         if responds is None:
-            return known.not_polled(contact)
-        return known.poll_succeeded(contact) if responds else known.poll_failed(contact)
+            return known.http_unknown(contact)
+        return known.http_responded(contact) if responds else known.http_failed(contact)

@@ -16,7 +16,7 @@ MIB = 1024 * 1024
 
 
 def read(meter: ResourceMeter) -> SimpleNamespace:
-    meter.describe(status := SimpleNamespace())
+    meter.fill_in(status := SimpleNamespace())
     return status
 
 
