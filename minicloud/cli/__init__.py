@@ -1,8 +1,10 @@
 """``cloudctl``, the command line.
 
-``main`` is the entry point, and ``command`` runs one command line. Each module in ``commands/`` defines a few commands.
-A command is a plain function: ``invocation`` gives it the options and a client, and ``reactor_thread`` lets it wait for that
-client, whose reactor runs in a thread. ``interrupts`` lets Ctrl+C stop the calling script, too.
+``main`` is the entry point, ``command`` runs one command line, and ``exits`` has the exit statuses.
+Each module in ``commands/`` defines a few commands; ``commands/keys.py`` has ``put`` and ``get``.
+A command is a plain function: ``invocation`` gives it the options and a client, and
+``reactor_thread`` lets it wait for that client, whose reactor runs in a thread. ``interrupts`` lets
+Ctrl+C stop the calling script, too.
 
 ``group`` lists the commands by task, and ``command_table`` imports only the one that runs.
 ``options`` has the options that commands share, and ``moments`` parses the times that users type.

@@ -1,4 +1,4 @@
-"""The HTTP/1.1 server of a node, and the HTTP client of the nodes and of ``cloudctl``.
+"""The HTTP/1.1 server of a node, and the HTTP client of nodes, ``cloudctl`` and ``TwistedClient``.
 
 The routes are in :mod:`minicloud.web`.
 
@@ -16,6 +16,7 @@ Read the server in this order:
 - ``slots``: limits the number of long-running requests.
 - ``counts``: counts finished requests for the metrics.
 - ``sockets``: polls the clients' sockets.
+- ``tracebacks``: frees the memory of a failed request at once.
 - ``limits``: every limit, with its reason.
 
 The client is in ``outgoing``.
