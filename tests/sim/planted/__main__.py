@@ -17,19 +17,21 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.planted", description=__doc__)
     parser.add_argument("--seeds", type=int, default=10_000, help="limit on the seeds for each bug (10000)")
     parser.add_argument("--only", nargs="+", choices=BUGS, metavar="NAME", help="these bugs")
+    parser.add_argument("--known-first", action="store_true", help="first try the seed that table.py has for the bug")
     parser.add_argument("--jobs", type=int, default=2, help="number of processes (2)")
     parser.add_argument("--details", action="store_true", help="also show what was wrong")
     arguments = parser.parse_args()
     missed = 0
-    print(f"{'bug':<44} {'caught by':<30} {'seeds':>6} {'seconds':>8}")
+    print(f"{'bug':<44} {'caught by':<30} {'seed':>6} {'tried':>6} {'seconds':>8}")
+    hunt = functools.partial(hunt_by_name, seeds=arguments.seeds, known_first=arguments.known_first)
     with multiprocessing.Pool(arguments.jobs, initializer=quiet, maxtasksperchild=8) as pool:
-        found = pool.imap(functools.partial(hunt_by_name, seeds=arguments.seeds), arguments.only or CAUGHT)
-        for name, catch in found:
+        for name, catch in pool.imap_unordered(hunt, arguments.only or CAUGHT):
             missed += catch is None
             if catch is None:
-                print(f"{name:<44} NOT CAUGHT{arguments.seeds:>27}", flush=True)
+                print(f"{name:<44} NOT CAUGHT{arguments.seeds:>34}", flush=True)
                 continue
-            print(f"{name:<44} {catch.invariant:<30} {catch.seeds:>6} {catch.seconds:>8.1f}", flush=True)
+            figures = f"{catch.seed:>6} {catch.seeds:>6} {catch.seconds:>8.1f}"
+            print(f"{name:<44} {catch.invariant:<30} {figures}", flush=True)
             if arguments.details:
                 print(f"    {catch.detail[:300]}", flush=True)
     return 1 if missed else 0

@@ -13,7 +13,7 @@ from attrs import frozen
 
 from tests.sim.plan import Plan, draw_plan
 from tests.sim.planted.patcher import PlantedBug
-from tests.sim.planted.table import BUGS
+from tests.sim.planted.table import BUGS, CAUGHT
 from tests.sim.programs.plan import draw_programs_plan
 from tests.sim.run import run_plan
 
@@ -79,7 +79,7 @@ def violation_of(plan: Plan) -> tuple[str, str]:
     return result.violation, result.detail
 
 
-def hunt(bug: PlantedBug, seeds: range, nodes: Sequence[int] = (3, 5)) -> Catch | None:
+def hunt(bug: PlantedBug, seeds: Sequence[int], nodes: Sequence[int] = (3, 5)) -> Catch | None:
     """Return the first seed that catches a bug, or None.
 
     Seeds that also fail without the bug are skipped. Raises AssertionError if the bug no longer fits the code that it patches.
@@ -95,6 +95,10 @@ def hunt(bug: PlantedBug, seeds: range, nodes: Sequence[int] = (3, 5)) -> Catch 
     return None
 
 
-def hunt_by_name(name: str, seeds: int) -> tuple[str, Catch | None]:
+def hunt_by_name(name: str, seeds: int, known_first: bool) -> tuple[str, Catch | None]:
     """Hunt a bug in a worker process. Workers cannot import functions from ``__main__``."""
-    return name, hunt(BUGS[name], range(seeds))
+    order = list(range(seeds))
+    if known_first and name in CAUGHT:
+        known_seed, _ = CAUGHT[name]
+        order.sort(key=lambda seed: seed != known_seed)
+    return name, hunt(BUGS[name], order)
