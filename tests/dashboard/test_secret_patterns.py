@@ -2,7 +2,6 @@
 
 import json
 
-import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser
@@ -10,7 +9,6 @@ from tests.dashboard.fake_nodes import FakeNodes
 from tests.support.secret_examples import VALUES
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_secrets_within_values(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())

@@ -91,6 +91,7 @@ def assert_has_history(admin, kept):
         assert [{field: new[field] for field in old} for new, old in pairs] == kept[name]
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("release", WITH_HISTORY)
 def test_history_rules_and_replaced_tokens_open_whole_and_a_forget_is_finished(release, tmp_path):
     kept = json.loads((KEPT / release / "history.json").read_text(encoding="ascii"))
@@ -197,6 +198,7 @@ def test_the_history_of_format_6_opens_whole(tmp_path):
         assert list(kept["revisions"]) == ["snapshot", "log"]
 
 
+@pytest.mark.thorough
 def test_leases_queues_and_tokens_go_on_working(tmp_path):
     tokens = json.loads((KEPT / "format-5" / "tokens.json").read_text(encoding="ascii"))
     with nodes_in(tmp_path) as nodes:

@@ -112,7 +112,7 @@ def test_the_cluster_of_a_folder_with_a_damaged_identity_is_unknown():
 GRANTED = "granted changes take effect"
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("method", "kind"),
     [("join", "add_member"), ("join", "add_learner"), ("remove", "remove_member"), ("transfer",) * 2],
@@ -160,6 +160,7 @@ def test_a_lost_member_is_a_violation(monkeypatch):
 # Responses
 
 
+@pytest.mark.thorough
 def test_a_request_without_a_response_is_a_violation(monkeypatch):
     """The client stops waiting after its timeout, as if the response was lost."""
     plan = plan_of(requests=(Request(1.0, "put", "k", 0.1), Request(1.5, "newer", "k", 0.1)))
@@ -184,6 +185,7 @@ def test_requests_to_a_killed_process_need_no_response():
 # Counting
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("kind", ["flipped_bit", "exchanged_disks", "isolate", "split", "remove_member", "rejoin"])
 def test_a_fault_without_effect_is_not_counted(kind):
     """A cluster of one node must not lose its data, and has no links to cut."""
@@ -244,7 +246,7 @@ def hold_a_read(process):
     process.node.wait_applied(10**9, 1000.0)
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("hold", "what"),
     [

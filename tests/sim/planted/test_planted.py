@@ -89,7 +89,7 @@ def unchanged():
     return _production()
 
 
-@pytest.mark.thorough(but_first=2)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("bug", [pytest.param(bug, id=name) for name, bug in BUGS.items()])
 def test_a_bug_changes_production_code_and_restores_it(bug, unchanged):
     with bug.planted():
@@ -110,7 +110,7 @@ def test_a_bug_is_removed_after_an_exception():
     assert _changed(before, _production()) == []
 
 
-@pytest.mark.thorough(but_first=8)
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("name", RARE)
 def test_a_rare_bug_is_caught_by_its_scenario(name):
     with BUGS[name].planted(), pytest.raises(AssertionError):

@@ -40,6 +40,7 @@ def request(kind, at_s, pick=0.0, size_bytes=0):
     return Request(at_s, kind, "k0", pick, size_bytes=size_bytes, ttl_ms=400, amount=at_s)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("plan", short_plans(3), ids=lambda plan: f"seed {plan.seed}")
 def test_all_promises_hold_where_programs_see_them(plan):
     result = run_plan(plan)

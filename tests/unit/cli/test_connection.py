@@ -171,7 +171,7 @@ def each_case(test: Callable) -> Callable:
     return pytest.mark.parametrize("case", CASES, ids=names)(test)
 
 
-@pytest.mark.thorough(but_first=4)
+@pytest.mark.thorough(but_first=1)
 @each_case
 def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surroundings, case: Case) -> None:
     shell.export(case.variables)
@@ -195,6 +195,7 @@ def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surr
     assert not any(token in messages for token in ("own-token", "prod-token", "test-token"))
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     ("of_lock", "exported", "options", "target"),
     [

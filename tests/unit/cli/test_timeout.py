@@ -40,6 +40,7 @@ def timed(network: Network, cloudctl: Cloudctl, *arguments: str) -> tuple[int, f
     return done.status, network.clock.seconds() - began_s
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("command", READS, ids=" ".join)
 def test_a_read_from_a_silent_server_times_out(
@@ -60,6 +61,7 @@ def test_a_write_to_a_silent_server_times_out_with_an_unknown_outcome(
     assert (status, took_s) == (6, pytest.approx(TIMEOUT_S, abs=STEPS_S))
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("command", [*READS[:4], *WRITES], ids=" ".join)
 def test_without_a_leader_a_command_retries_until_the_timeout(
@@ -88,6 +90,7 @@ RESPONSES: dict[tuple[str, ...], Responder] = {
 }
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("command", RESPONSES, ids=" ".join)
 def test_the_node_times_out_a_little_earlier(

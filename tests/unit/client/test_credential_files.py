@@ -191,6 +191,7 @@ def test_one_call_takes_a_new_ca_and_a_new_token(kind, folder: Path, new_ca: byt
         assert kv.head("k") == 7
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize("kind", CLIENTS)
 @pytest.mark.parametrize("content", UNUSABLE)
 def test_an_unusable_file_never_means_the_systems_cas(kind, folder: Path, new_ca: bytes, content) -> None:

@@ -313,6 +313,7 @@ def clusters(tmp_path: Path, folder: Folder, monkeypatch: pytest.MonkeyPatch) ->
         yield clusters
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_each_client_follows_a_rebuild(kind, folder: Folder, clusters: Clusters) -> None:
     with client_of(kind, from_env=True) as kv:
@@ -323,6 +324,7 @@ def test_each_client_follows_a_rebuild(kind, folder: Folder, clusters: Clusters)
     assert clusters.new.tokens == ["", "ours"]
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_a_client_follows_after_a_change_of_the_ca(kind, folder: Folder, clusters: Clusters, tmp_path: Path) -> None:
     renewed = Authority(tmp_path, "renewed")
@@ -339,7 +341,7 @@ def test_a_client_follows_after_a_change_of_the_ca(kind, folder: Folder, cluster
     assert clusters.new.tokens == ["", "ours"]
 
 
-@pytest.mark.thorough(but_first=6)
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("order", list(permutations(["servers", "token", "ca.pem"])), ids=" ".join)
 @pytest.mark.parametrize("their_token", ["theirs", "ours"])
 @pytest.mark.parametrize("kind", CLIENTS)

@@ -233,6 +233,7 @@ def test_a_long_undo_on_a_live_node_is_left_alone(network: Network) -> None:
     assert network.result(network.client(A, B).undo(revision=3)).revision == 7
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize("failure", [silence, LOST, raw(502)], ids=["silence", "504", "502"])
 @pytest.mark.parametrize("call", READS_AT_THE_LEADER)
 def test_what_changes_nothing_never_has_an_unknown_outcome(network: Network, call: str, failure) -> None:

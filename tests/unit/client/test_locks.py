@@ -110,6 +110,7 @@ def test_a_holder_gives_up_when_the_lock_may_have_expired_without_a_quorum(world
     assert world.clock.seconds() - started_at < TTL_S + 0.1
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("delay_s", [None, 2.0], ids=["by default", "with a lock-delay"])
 def test_a_lock_delay_postpones_the_takeover_but_not_the_loss(world: LockWorld, delay_s: float | None) -> None:
     first, second = world.lock(), world.lock()
@@ -124,6 +125,7 @@ def test_a_lock_delay_postpones_the_takeover_but_not_the_loss(world: LockWorld, 
     assert world.clock.seconds() - started_at == pytest.approx(TTL_S + (delay_s or 0), abs=0.5)
 
 
+@pytest.mark.thorough
 def test_a_lock_is_kept_through_a_change_of_leader(world: LockWorld) -> None:
     lock = world.lock()
     world.result(lock.acquire())

@@ -69,6 +69,7 @@ CALLS = {
 }
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize("call", CALLS)
 @pytest.mark.parametrize("path", ["/dashboard", "/kv", "/kv/app", "/locks", "/tokens", "/leases", "/history"])
 def test_a_wrong_path_is_named_and_changes_nothing(network: Network, cluster, path: str, call: str) -> None:

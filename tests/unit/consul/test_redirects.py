@@ -64,6 +64,7 @@ def test_a_blocking_query_does_not_end_with_a_404_if_the_cleaned_key_has_come_me
     assert waiting.response().code == 301
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("node", ["leader", "follower"])
 @pytest.mark.parametrize(
     ("method", "path"),

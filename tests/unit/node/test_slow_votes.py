@@ -8,6 +8,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.sim.stage import elect, world_of
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("sync_s", "warnings_per_node"), [(0.02, 0), (0.6, 1)])
 def test_a_slow_vote_causes_one_warning_that_names_the_disk_and_the_setting(sync_s, warnings_per_node):
     world = world_of()

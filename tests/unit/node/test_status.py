@@ -34,7 +34,7 @@ def test_a_restarted_node_is_caught_up_once_it_has_applied_what_was_committed(is
     assert_caught_up_from(world, world.start(behind), index)
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("snapshot_entries", [None, 5])
 def test_a_new_node_is_caught_up_once_it_has_applied_what_was_committed(snapshot_entries):
     world = world_of(snapshot_entries=snapshot_entries, snapshot_trailing_entries=0)
@@ -75,7 +75,7 @@ def test_a_node_without_a_leader_is_not_caught_up_and_reports_the_last_contact()
         assert 2400 < status.last_contact_ms <= 3200, process is leader
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("was_leader", [False, True])
 def test_the_last_contact_of_a_paused_node_was_before_the_pause(was_leader):
     """Its state is that old, although it still believes in its old leader, or that it leads."""

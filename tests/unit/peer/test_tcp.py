@@ -256,6 +256,7 @@ async def test_with_tls_a_certificate_for_another_node_is_rejected(tmp_path):
     await stopped(one, liar)
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize("dialler", ["n1", "n2"])
 @pytest.mark.parametrize(
     ("kind", "n1_says", "n2_says"),

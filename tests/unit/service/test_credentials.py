@@ -122,6 +122,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.thorough(but_first=3)
 @each_use
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_a_bad_certificate_is_not_used(tmp_path: Path, prefix: str, mistake: str) -> None:

@@ -33,6 +33,7 @@ def steps(thorough):
     return range(0, MAX_STEPS, 1 if thorough else 3)
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_a_crash_leaves_the_old_state_or_the_new_one(script, steps):
     for step in steps:

@@ -83,7 +83,7 @@ def test_a_cluster_id_counts_only_once_it_is_saved():
         assert storage.identity.cluster_id == ""
 
 
-@pytest.mark.thorough(but_first=2)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("script", SCRIPTS)
 @pytest.mark.parametrize("operations", [{"sync", "sync_dir"}, CHANGES])
 def test_any_disk_error_stops_the_node_and_loses_nothing(script, operations):
@@ -137,6 +137,7 @@ def _assert_stopped(pair):
         pair.storage.close()
 
 
+@pytest.mark.thorough
 def test_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(thorough):
     files = MemoryFiles()
     pair = Pair(files)

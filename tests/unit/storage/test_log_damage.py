@@ -52,7 +52,7 @@ def opened(files):
         return error
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_closed", [False, True])
 def test_a_log_truncated_at_any_byte_opens_with_a_prefix_or_is_rejected(is_closed):
     files, written = several_segments(is_closed)
@@ -90,7 +90,7 @@ def _record_boundaries(files, path):
     return {start, *content.offsets, content.end, content.end - mark_bytes}
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_closed", [False, True])
 @pytest.mark.parametrize("mask", MASKS)
 def test_a_log_with_a_flipped_byte_is_rejected_or_loses_only_its_last_record(mask, is_closed):
@@ -111,6 +111,7 @@ def test_a_log_with_a_flipped_byte_is_rejected_or_loses_only_its_last_record(mas
             assert result.recovered.entries == (written if is_closed else written[:-1])
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize("mask", MASKS)
 @pytest.mark.parametrize("path", ["identity.json", "hard_state", "snapshot"])
 def test_a_flipped_byte_in_any_other_file_is_rejected(path, mask):

@@ -91,6 +91,7 @@ def change_newest(files, change):
         file.write_bytes(change(file.read_bytes()))
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("place", [0, len("minicloud snapshot "), 0.5, -1], ids=["kind", "version", "middle", "end"])
 def test_a_damaged_snapshot_is_not_sent(files, storage, place):
     take_snapshot(storage, meta(15), PAYLOADS)

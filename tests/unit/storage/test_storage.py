@@ -103,6 +103,7 @@ def test_the_log_continues_after_many_restarts(files):
         assert storage.recovered.entries == tuple(entries(1, first + 2))
 
 
+@pytest.mark.thorough(but_first=1)
 def test_the_largest_entry_fits_and_a_larger_one_raises(files):
     storage = open_storage(files)
     large = CommandEntry(1, 1, Put("k", bytes(MAX_VALUE_BYTES_LIMIT)))
@@ -192,6 +193,7 @@ def test_compacted_segments_are_removed_one_at_a_time(files):
     assert len(log_files(files)) == count - 3
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize(("covered", "first_kept"), [(8, 1), (9, 10), (11, 10)])
 def test_replaced_entries_do_not_keep_a_segment(files, restarts, covered, first_kept):

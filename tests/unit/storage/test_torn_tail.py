@@ -117,6 +117,7 @@ def test_a_flipped_byte_in_the_middle_of_the_newest_batch_is_rejected():
     assert caught.value.offset == start
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("bytes_in_sector", [1, 2, 3])
 def test_a_flipped_byte_is_rejected_even_if_its_record_begins_at_the_end_of_a_sector(bytes_in_sector):
     """The length of a record begins with zeros. They must not look like a sector that the disk has not written."""

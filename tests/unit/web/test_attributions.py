@@ -46,6 +46,7 @@ def test_a_write_makes_one_signed_version(make_world, node, method, target, head
     assert newest(world, "other") == version
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize(("method", "target", "headers", "body"), WRITES)
 @pytest.mark.parametrize("note", ["100%", "%ff", "%ED%A0%80", quote("ä" * 257)])
 def test_a_bad_note_changes_nothing(world, note, method, target, headers, body):

@@ -145,6 +145,7 @@ def test_forward_has_no_effect_on_the_leader(world):
     assert response.get("Minicloud-Forwarded-By") is None
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("size", [0, 1, 70_000, 1024 * 1024])
 def test_a_forwarded_body_is_not_changed(forwarding, size):
     value = bytes(i % 251 for i in range(size))

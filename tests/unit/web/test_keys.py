@@ -36,6 +36,7 @@ STRANGE_KEYS = {
 }
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize(("path", "key"), STRANGE_KEYS.items())
 def test_a_strange_key_can_be_written_read_and_deleted(world, path, key, node):
     put = world.ask("PUT", path + "?forward", body=b"strange", node=node)

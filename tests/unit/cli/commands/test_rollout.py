@@ -82,6 +82,7 @@ def test_a_process_that_is_still_stopping_is_named_and_stays_stopped_for_scripts
     assert (found["state"], found["is_stopping"]) == ("stopped", True)
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
     ("first", "other", "fields", "has_yet_to_restart"),
     [
@@ -206,6 +207,7 @@ def test_a_wait_ends_with_its_time(records: Records, cloudctl: Cloudctl, service
     assert "The wait has ended after 2s." in done.err
 
 
+@pytest.mark.thorough
 def test_a_wait_lasts_through_an_outage(records: Records, network: Network, cloudctl: Cloudctl) -> None:
     node = network.servers.pop(SERVER)
     network.cut(SERVER)

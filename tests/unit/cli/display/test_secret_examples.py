@@ -46,11 +46,13 @@ def test_secret_parts_of_a_value(example: MarkedValue) -> None:
     assert example.marked_at(secrets_in(example.key, example.text)) == example.value
 
 
+@pytest.mark.thorough
 def test_names_that_suggest_a_secret_in_the_dashboard() -> None:
     keys = json.dumps(SECRET_KEYS + PLAIN_KEYS)
     assert evaluate(f"{keys}.filter(isSecretKey)") == SECRET_KEYS
 
 
+@pytest.mark.thorough
 def test_secret_parts_of_values_in_the_dashboard() -> None:
     stored = json.dumps([[example.key, example.text] for example in VALUES])
     found = evaluate(f"{stored}.map(([key, text]) => secretsIn(key, text))")
@@ -58,6 +60,7 @@ def test_secret_parts_of_values_in_the_dashboard() -> None:
         assert example.marked_at([(part["start"], part["end"]) for part in parts]) == example.value
 
 
+@pytest.mark.thorough
 def test_both_agree_on_mixtures_of_the_examples() -> None:
     chance = random.Random(1)
     examples = [re.findall(r"\w+|\W", example.text) for example in VALUES if example.text]

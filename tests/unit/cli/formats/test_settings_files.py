@@ -53,7 +53,7 @@ def variables(count: int) -> dict[str, bytes]:
     return values
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("form", ["yaml", "json"])
 def test_random_keys_are_read_as_they_were(form: str) -> None:
     random = Random(1)

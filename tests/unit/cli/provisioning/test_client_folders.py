@@ -125,6 +125,7 @@ def test_a_replacement_changes_only_the_secret(cloudctl: Cloudctl, encoding: str
     assert names(cloudctl) == ["shop", "shop-2"]
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("present", ["heir", ADMIN_TOKEN, "mc_unknown", "two words", ""])
 def test_a_replacement_leaves_every_other_token(cloudctl: Cloudctl, present: str) -> None:
     cloudctl(*CREATE)

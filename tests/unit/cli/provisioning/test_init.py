@@ -58,7 +58,7 @@ def test_each_secret_is_only_where_it_is_needed(prod: Path) -> None:
         assert modes == {each: 0o044 if each.name in ("ca.pem", "https.pem", "peer.pem") else 0 for each in modes}
 
 
-@pytest.mark.thorough(but_first=3)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("name", "host", "listen", "raft"),
     [

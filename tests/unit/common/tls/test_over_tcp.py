@@ -67,6 +67,7 @@ async def test_a_write_leaves_before_the_reactor_runs_again(tmp_path: Path, send
         assert ends[receiver].has_unread_bytes(timeout_s=30)
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_bytes_stay_in_order_while_the_socket_fills_and_empties(tmp_path: Path) -> None:
     async with connection_in(tmp_path) as ends:
@@ -143,6 +144,7 @@ async def test_closing_sends_the_backlog_first(tmp_path: Path, closes_tcp_too: b
         assert ends["dialler"].end.check(ConnectionDone)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("cause", ["a close_notify", "a damaged record"])
 @pytest_twisted.ensureDeferred
 async def test_a_paused_producer_does_not_keep_an_ended_connection_open(

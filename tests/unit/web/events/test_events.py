@@ -276,6 +276,7 @@ def test_a_client_that_sends_too_much_is_disconnected(stage):
     assert page.connection.closing
 
 
+@pytest.mark.thorough
 def test_nothing_is_sent_while_a_client_does_not_read(stage):
     page = stage.watch()
     page.stop_reading()

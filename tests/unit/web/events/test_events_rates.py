@@ -176,6 +176,7 @@ def test_a_client_gets_a_new_sample_every_second():
     assert [round(at - times[0]) for at in times] == [0, 1, 2, 3]
 
 
+@pytest.mark.thorough
 def test_only_the_newest_are_kept():
     stage = Stage()
     for _ in range(KEPT_SAMPLES + 20):

@@ -104,6 +104,7 @@ def test_a_backup_of_nothing_empties_the_store(world):
     assert contents(world) == {}
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     ("damage", "reason"),
     [
@@ -133,6 +134,7 @@ def test_a_cut_or_damaged_backup_changes_nothing(world, node, damage, reason):
     assert world.node(node).store.staged is None, "the staged keys are dropped at once"
 
 
+@pytest.mark.thorough
 def test_a_client_that_leaves_in_the_middle_changes_nothing(world, node):
     world.fill(MANY)
     backup = download(world)

@@ -32,6 +32,7 @@ def test_keys_only_omits_the_values(world):
     assert (line["size_bytes"], "value" in line) == (5, False)
 
 
+@pytest.mark.thorough
 def test_later_writes_do_not_change_an_export(world, node):
     world.fill(MANY)
     download = Download(world, node=node)

@@ -121,6 +121,7 @@ def test_a_read_of_the_history_has_the_flags_of_then(world):
     assert world.ask("GET", f"/kv/k?at={at}&format=json").json["flags"] == 7
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("target", ["/kv/a/k?", "/kv?prefix=a/&", "/kv?count&", "/kv?prefix=a/&keys_only&"])
 def test_what_is_no_longer_known_is_not_shown_as_absent(world, target):
     assert world.ask("PUT", "/history-rules?prefix=a/&versions=1").json["changed"]

@@ -394,6 +394,7 @@ def test_a_listing_waits_for_the_barrier(scripted, node):
     assert ("read_barrier", 3.0) in scripted.node(node).calls
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("what", ["", "&count"])
 @pytest.mark.parametrize("query", ["stale", "consistency=stale"])
 def test_a_stale_listing_works_without_a_leader_and_returns_its_age(world, query, what, node):

@@ -173,6 +173,7 @@ def test_a_delete_with_if_none_match_star_never_deletes_a_key(world, node):
     assert (response.json["current_revision"], world.value("a")) == (revision, b"value")
 
 
+@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize(
     "headers",
     [

@@ -63,6 +63,7 @@ def test_watchers_of_other_keys_or_from_other_positions_get_their_own_events(wor
     assert ends(f"?prefix=a&from={start + 1}.1", 1) == {"ab": True}
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("has_lease", [False, True])
 def test_a_later_watcher_learns_the_time_that_is_left_then(world, has_lease):
     world.apply(GrantLease(30_000))

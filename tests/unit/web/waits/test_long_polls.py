@@ -68,6 +68,7 @@ def test_a_client_with_an_outdated_copy_gets_the_value_at_once(world, node):
     assert Poll(world, node=node, headers=old).response().code == 404
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("name", "is_current", "status"),
     [("If-None-Match", True, 304), ("If-None-Match", False, 200), ("If-Match", True, 304), ("If-Match", False, 412)],
@@ -141,7 +142,7 @@ def test_a_node_that_is_cut_off_does_not_claim_that_a_key_is_unchanged(world):
     assert Poll(world, f"wait=1s&after={revision - 1}&stale", node="follower").response().body == b"old"
 
 
-@pytest.mark.thorough(but_first=3)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     "target", ["/kv/k?wait={}s&after={}", "/kv/k?wait={}s&min_revision={}", "/v1/kv/k?wait={}s&index={}"]
 )
