@@ -454,7 +454,7 @@ def test_a_run_after_a_rewrite_for_another_cluster_gets_our_servers_and_token(sh
     assert (os.environ["MINICLOUD_SERVER"], os.environ["AUTH_TOKEN"]) == ("https://prod", "prod-token")
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="links need a privilege")
+@pytest.mark.skipif(sys.platform == "win32", reason="on Windows, links need a privilege")
 def test_a_job_keeps_its_cluster_if_the_folder_is_a_link_that_changes(shell: Surroundings) -> None:
     Path("link").symlink_to("prod")
     shell.enter("lock", "--client link")
