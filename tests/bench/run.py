@@ -9,7 +9,6 @@ import shutil
 import ssl
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from statistics import median_low
 from typing import TypeVar
@@ -17,7 +16,7 @@ from typing import TypeVar
 from attrs import define, field, frozen
 
 from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, cloudctl_bench, https_load, wrk
-from tests.support.cluster import NAMES, Cluster, Node, cluster_in, wait_for
+from tests.support.cluster import NAMES, Cluster, Node, cluster_in
 from tests.support.ports import free_range
 from tests.support.processes import PYTHON_M_CLOUDCTL, TWISTD, run
 from tests.support.with_token import with_token
@@ -69,14 +68,9 @@ class Minicloud:
         for first in range(0, len(keys), IMPORTED_AT_ONCE):
             part = keys[first : first + IMPORTED_AT_ONCE]
             lines = b"".join(b'{"key":"%b","value":"%b"}\n' % (key.encode(), value) for key in part)
-            wait_for(partial(self._has_imported, lines), "the keys are imported")
+            response = self.leading_node.ask("POST", "/kv?timeout=30s", lines, Content_Type="application/x-ndjson")
+            assert response.status == 200, response
         self.cluster.wait_caught_up()
-
-    def _has_imported(self, lines: bytes) -> bool:
-        """On a busy machine, a node may find that it was paused. It then asks for the request again."""
-        response = self.leading_node.ask("POST", "/kv?timeout=30s", lines, Content_Type="application/x-ndjson")
-        assert response.status == 200 or response.json()["code"] == "suspended", response
-        return response.status == 200
 
     def write_listed_keys(self) -> None:
         self.import_keys(LISTED_KEYS)

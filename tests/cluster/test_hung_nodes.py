@@ -1,13 +1,17 @@
 """Each client passes a node that hangs, also with the writes that cannot simply be repeated. Real nodes."""
 
+import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from minicloud import Client
+from minicloud.node.admission import SHORT_PAUSE_S
 from tests.support.clients import CLIENTS, client_of
-from tests.support.cluster import Cluster, cluster_in
+from tests.support.cluster import Cluster, cluster_in, nodes_in
+from tests.support.plain_http import Connection, Request
 
 TOKEN = "the-administrators-token"
 
@@ -44,3 +48,20 @@ def test_a_follower_does_not_forward_a_token_to_a_leader_that_has_just_hung(clus
         cluster.freeze(leader)
         assert kv.create_token("app").secret
     cluster.thaw(leader)
+
+
+def test_a_paused_node_refuses_a_new_token_and_creates_it_when_asked_again(tmp_path: Path) -> None:
+    """``Node.ask`` must ask again, or a busy machine would fail the tests that use it."""
+    wanted = b'{"name":"app"}'
+    authorization = f"Bearer {TOKEN}"
+    with nodes_in(tmp_path) as nodes:
+        node = nodes.add("n", bootstrap_expect=1, auth_token=TOKEN).start().wait_ready()
+        nodes.freeze("n")
+        with closing(Connection(node.http_port)) as waiting:
+            headers = (("Authorization", authorization), ("Content-Type", "application/json"))
+            waiting.send(Request("POST", "/tokens", wanted, headers))
+            time.sleep(SHORT_PAUSE_S + 0.5)
+            nodes.thaw("n")
+            refusal = waiting.receive()
+        assert (refusal.status, refusal.json()["code"]) == (503, "suspended")
+        assert node.ask("POST", "/tokens", wanted, Authorization=authorization).json()["name"] == "app"

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 import yaml
 from attrs import define, field
 
+from minicloud.node.admission import too_old
 from tests.support.plain_http import NoResponse, NotSent, Response, ask_once
 from tests.support.ports import free_ports
 from tests.support.processes import NODE, SLOWNESS, TOP, Fork, begin, send_signal, set_frozen
@@ -48,6 +49,11 @@ def wait_for(
             last = error
         time.sleep(interval_s)
     raise AssertionError(f"this did not happen: {what}; last result: {last!r}")
+
+
+def _follows_pause(response: Response) -> bool:
+    """Return whether a node has refused a request only because its process was paused a moment ago."""
+    return response.status == 503 and str(too_old()).encode() in response.body
 
 
 @define(eq=False)
@@ -114,9 +120,19 @@ class Node:
     # Requests. They raise NotSent or NoResponse if they fail.
 
     def ask(self, method: str, target: str, body: bytes = b"", **headers: str) -> Response:
-        """Send a request. ``Content_Type="…"`` sets the header Content-Type."""
+        """Send a request. ``Content_Type="…"`` sets the header Content-Type.
+
+        A busy machine can pause a node at any time, and a slow start counts as a pause, too. The
+        node then refuses some requests for two seconds, and asks the client to send them again.
+        This method does that. It returns every other error as it is.
+        """
         named = {name.replace("_", "-"): value for name, value in headers.items()}
-        return ask_once(self.http_port, method, target, body, named, host=self.host, https=self.https)
+        deadline = time.monotonic() + TIMEOUT_S
+        while True:
+            response = ask_once(self.http_port, method, target, body, named, host=self.host, https=self.https)
+            if not _follows_pause(response) or time.monotonic() > deadline:
+                return response
+            time.sleep(POLL_INTERVAL_S)
 
     def json(self, target: str) -> Any:
         """Return a JSON document from this node."""

@@ -117,8 +117,9 @@ class Session:
             self._stop_or_start("stop=all")
             self._needs_restart = False
         self._start(_commands([node for node in SHIPPED if not self._responds(f"configs/{node}.yaml")]))
+        # After a slow start, a node refuses a transfer for two seconds, and asks for it again.
         self._terminal.paste(
-            "curl -s -X POST http://127.0.0.1:9001/raft/transfer -H 'Content-Type: application/json' "
+            "curl -s --retry 5 -X POST http://127.0.0.1:9001/raft/transfer -H 'Content-Type: application/json' "
             """-d '{"node_id":"node1"}'"""
         )
         assert self._members_of_leader()["leader"] == "node1"

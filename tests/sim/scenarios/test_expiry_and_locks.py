@@ -148,6 +148,26 @@ def test_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_after
     assert (response.code, response.json["retryable"]) == (503, True)
 
 
+@pytest.mark.parametrize(("load_s", "first_status"), [(1.0, 200), (2.0, 503)])
+def test_an_import_is_refused_only_after_a_slow_start_and_only_briefly(load_s, first_status):
+    world = world_of()
+    elect(world, "n1")
+    world.kill("n2")
+    world.machines["n2"].load_s = load_s
+    follower = world.start("n2")
+    servers = RealWorld(world, forward_writes=True)
+    world.until(lambda: not follower.is_held and follower.node.follows_another_node, 10.0, "it knows the leader")
+
+    def import_status():
+        connection = servers.connect("n2")
+        connection.request("POST", "/kv", {"Content-Type": NDJSON}, b'{"key":"k","value":"1"}\n')
+        return connection.response().code
+
+    assert import_status() == first_status
+    world.run(1.1 * admission.AFTER_PAUSE_S)
+    assert import_status() == 200
+
+
 @pytest.mark.parametrize(("has_begun", "pause_s"), [(False, READ_TIMEOUT_S), (True, 1.1 * admission.LONG_PAUSE_S)])
 @pytest.mark.parametrize("target", ["/raft/restore", "/kv"])
 def test_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(target, has_begun, pause_s):
