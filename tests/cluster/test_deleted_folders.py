@@ -6,11 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.identity.joining import JoinRecord, JoinStage
-from minicloud.storage.identity import read_identity
-from minicloud.storage.real_files import RealFiles
-from minicloud.storage.records import read_record
-from tests.support.cluster import NAMES, cluster_in, wait_for
+from tests.support.cluster import NAMES, cluster_in
 from tests.support.processes import CLOUDCTL, run
 from tests.support.verdicts import expect_verdict
 
@@ -20,27 +16,21 @@ pytestmark = [
 ]
 
 
-def has_finished_joining(folder: Path) -> bool:
-    """A node records that it is a member up to a second after it has become one. Then it creates no more files, unless it gets writes."""
-    files = RealFiles(folder)
-    identity = read_identity(files)
-    assert identity is not None
-    record = read_record(files, "joining", identity.instance_id, JoinRecord)
-    return record is not None and record.stage is JoinStage.MEMBER
-
-
 def test_the_keys_can_be_saved_after_all_folders_are_deleted_moved_or_replaced(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.members[cluster.leader()]
         leader.put("precious", b"only in memory")
         cluster.wait_caught_up(*NAMES)
-        folders = [cluster.data(name) for name in NAMES]
-        wait_for(lambda: all(map(has_finished_joining, folders)), "no node is about to write a file")
-        deleted, moved, replaced = folders
+        deleted, moved, replaced = (cluster.data(name) for name in NAMES)
+        # A running node can create a file at any time, which would make copytree or rmtree fail.
+        for name in NAMES:
+            cluster.freeze(name)
         replaced.rename(tmp_path / "original")
         shutil.copytree(tmp_path / "original", replaced)
         shutil.rmtree(deleted)
         moved.rename(tmp_path / "moved")
+        for name in NAMES:
+            cluster.thaw(name)
 
         nodes = list(cluster.members.values())
         verdict = expect_verdict("data_lost", "Also affected: node2, node3", nodes)
