@@ -18,6 +18,7 @@ RELEASES = {
     "0.6": "c7ae63ae",
     "0.7": "683d0d72",
     "0.8": "058a6689",
+    "0.9": "f2ff2e37",
 }
 """The commit of each release."""
 

@@ -16,7 +16,7 @@ from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.services import service_in
 from tests.unit.cli.rollout.simulated_service import simulated_world
 
-each_release = pytest.mark.parametrize("release", ["0.7", "0.8"])
+each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9"])
 
 
 def kept_keys(release):
@@ -32,7 +32,9 @@ def test_the_cache_opens_whole(release):
 
 @pytest.mark.parametrize(("state", "values"), [("failed", ["good", "new"]), ("down", ["good"])])
 @pytest.mark.parametrize(
-    ("release", "beginning"), [("0.7", ""), ("0.8", ""), ("0.8", '{"state":"')], ids=["0.7", "0.8 report", "0.8 record"]
+    ("release", "beginning"),
+    [("0.7", ""), ("0.8", ""), ("0.8", '{"state":"'), ("0.9", ""), ("0.9", '{"state":"')],
+    ids=["0.7", "0.8 report", "0.8 record", "0.9 report", "0.9 record"],
 )
 def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, values):
     (kept,) = [item for item in kept_keys(release) if item["value"].startswith(beginning + state)]
@@ -44,13 +46,14 @@ def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, va
         assert machine.values == values
 
 
-def test_the_records_of_0_8_are_read_whole():
-    keys = kept_keys("0.8")
+@pytest.mark.parametrize(("release", "states"), [("0.8", ["failed", "down"]), ("0.9", ["down", "failed"])])
+def test_the_records_are_read_whole(release, states):
+    keys = kept_keys(release)
     with simulated_world() as world:
         for item in keys:
             world.store.put(item["key"], item["value"].encode(), ttl=60)
         (service,) = services_in(world.store.items("rollout/"))
-    assert (service.result, [each.state for each in service.instances]) == ("failed", ["failed", "down"])
+    assert (service.result, [each.state for each in service.instances]) == ("failed", states)
     written = [json.loads(item["value"]) for item in keys if "/instances/" in item["key"]]
     for instance, fields in zip(service.instances, written, strict=True):
         assert json.loads(msgspec.json.encode(instance.record)).items() >= fields.items()
