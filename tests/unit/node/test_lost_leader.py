@@ -1,0 +1,70 @@
+"""When a node has lost its leader, and when it has not."""
+
+import pytest
+
+from tests.sim.stage import elect, isolate, others, rejoin, some_follower, world_of
+
+SLOW = {"election_timeout_ms": (4000, 8000), "heartbeat_ms": 800}
+
+
+def record_losses(world):
+    """Return a list that gets a node's id whenever that node loses its leader."""
+    losses = []
+    for process in world.up:
+        process.node.when_leader_is_lost(lambda node_id=process.node_id: losses.append(node_id))
+    return losses
+
+
+@pytest.mark.parametrize("was_leader", [False, True])
+def test_a_node_that_is_cut_off_reports_each_loss_once(was_leader):
+    world = world_of()
+    leader = elect(world)
+    process = leader if was_leader else world.process(some_follower(world))
+    losses = record_losses(world)
+    for count in (1, 2):
+        isolate(world, process.node_id)
+        world.run(2.8)
+        assert not process.node.has_lost_leader
+        world.run(0.5)
+        assert process.node.has_lost_leader
+        assert losses == [process.node_id] * count
+        rejoin(world, process.node_id)
+        world.until(lambda: not process.node.has_lost_leader, 5.0)
+
+
+def test_a_node_that_never_had_a_leader_counts_from_its_start():
+    world = world_of()
+    isolate(world, "n1")
+    losses = record_losses(world)
+    world.run(2.8)
+    assert losses == []
+    world.run(0.5)
+    assert losses == ["n1"]
+
+
+@pytest.mark.parametrize("voters", [1, 3])
+def test_a_long_pause_is_a_loss_although_heartbeats_wait_in_the_socket(voters):
+    world = world_of(voters)
+    elect(world)
+    process = world.process("n1" if voters == 1 else some_follower(world))
+    losses = record_losses(world)
+    process.stop_acting()
+    world.run(3.2)
+    assert process.node.has_lost_leader
+    process.act_again()
+    world.until(lambda: not process.node.has_lost_leader, 5.0)
+    assert losses == [process.node_id]
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("settings", [{}, SLOW], ids=["usual", "slow"])
+def test_an_election_is_no_loss(settings):
+    world = world_of(**settings)
+    losses = record_losses(world)
+    world.until(lambda: world.leader is not None, 30.0)
+    first = elect(world)
+    second = elect(world, others(world, first.node_id)[0])
+    second.stop_acting()
+    world.until(lambda: world.leader not in (None, second), 30.0)
+    world.run(1.0)
+    assert losses == []
