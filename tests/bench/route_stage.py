@@ -24,7 +24,7 @@ PREPARE_TIMEOUT_S = 300
 LINES_AT_ONCE = 5000
 
 
-class Stage:
+class PreparedCluster:
     """A cluster with ``keys`` keys under ``big/``. Each method that prepares a state does nothing if the state is there."""
 
     VALUE = "v" * 100

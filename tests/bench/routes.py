@@ -22,7 +22,7 @@ from pathlib import Path
 from attrs import frozen
 
 from tests.bench import small_timed_node, timed_node
-from tests.bench.route_stage import ADMIN_TOKEN, Stage
+from tests.bench.route_stage import ADMIN_TOKEN, PreparedCluster
 from tests.bench.route_table import TABLE, Ask, MakeAsk, Row
 from tests.bench.run import Run, print_head, print_row
 from tests.bench.small_node import MEMORY_BYTES
@@ -67,7 +67,7 @@ def measure_routes(run: Run, rows: Sequence[Row] = TABLE) -> None:
     """the longest turn and the peak of memory for the largest request of each route, on nodes with the limits for 512 MiB"""
     results: dict[str, Measurement] = {}
     with run.minicloud(command=small_timed_node.COMMAND, auth_token=ADMIN_TOKEN) as system:
-        stage = Stage(system.cluster, min(run.keys, KEYS))
+        stage = PreparedCluster(system.cluster, min(run.keys, KEYS))
         stage.fill()
         print_head("route", "request", "alone", f"{AT_ONCE} at once", "peak of memory", f"statuses of the {AT_ONCE}")
         for row in rows:
@@ -83,7 +83,7 @@ def measure_routes(run: Run, rows: Sequence[Row] = TABLE) -> None:
     print_row("peak of memory", _mib(max(each.peak_bytes for each in results.values())))
 
 
-def _best(run: Run, stage: Stage, row: Row, make: MakeAsk, copies: int) -> Measurement:
+def _best(run: Run, stage: PreparedCluster, row: Row, make: MakeAsk, copies: int) -> Measurement:
     """Measure until a run meets the goal, and return the best one. A wrong response, an election or a lack of memory counts in each run."""
     name = f"{row.route}, {row.what}{', beyond the limit' if make is row.beyond else ''}, {copies} at once"
     runs: list[Measurement] = []
@@ -113,7 +113,7 @@ def faults_of(measured: Measurement, ask: Ask) -> list[str]:
     return faults
 
 
-def _measure(stage: Stage, method: str, ask: Ask, copies: int) -> Measurement:
+def _measure(stage: PreparedCluster, method: str, ask: Ask, copies: int) -> Measurement:
     cluster = stage.cluster
     cluster.wait_caught_up()
     stage.leader = cluster.members[cluster.leader()]

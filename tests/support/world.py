@@ -52,7 +52,7 @@ class Counts:
         return self._requests
 
 
-class World:
+class HttpWorld:
     """The servers of some nodes. Subclasses define ``id_of`` and how time passes."""
 
     def __init__(self, nodes, http_addrs, clocks, static_folder=None, metrics_page=None, **settings):
@@ -145,7 +145,7 @@ def new_cluster():
     return cluster
 
 
-class RealWorld(World):
+class RealWorld(HttpWorld):
     """Servers of the nodes that run in a simulated cluster."""
 
     def __init__(self, cluster, **options):
@@ -206,7 +206,7 @@ class RealWorld(World):
         return not len(store) and not len(store.outcomes)
 
 
-class ScriptedWorld(World):
+class ScriptedWorld(HttpWorld):
     """Servers of scripted nodes, for errors that a real cluster does not produce on demand."""
 
     def __init__(self, **options):

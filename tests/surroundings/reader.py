@@ -50,7 +50,7 @@ class Outcome:
     printed: str = field(eq=False, repr=False)
 
 
-class Reader:
+class GuideReader:
     """Runs examples one after the other."""
 
     def __init__(self, terminal: Terminal, place: Place) -> None:
@@ -106,11 +106,11 @@ class Reader:
 
 
 @contextmanager
-def reader_in(folder: Path, place: Place) -> Iterator[Reader]:
+def reader_in(folder: Path, place: Place) -> Iterator[GuideReader]:
     """Yield a reader who has a terminal in a new folder."""
     folder.mkdir()
     with closing(Terminal(folder, namespaces=())) as terminal:
-        reader = Reader(terminal, place)
+        reader = GuideReader(terminal, place)
         try:
             yield reader
         finally:

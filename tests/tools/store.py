@@ -40,7 +40,7 @@ def snippet(mark: str, port: int) -> str:
 
 
 @frozen
-class Store:
+class ConsulStore:
     """Three nodes that need the token for everything, or a real Consul."""
 
     ports: tuple[int, int]

@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.support.cluster import wait_for
 from tests.tools.programs import TOKEN, Running, needs, real_consul, run, shell
 from tests.tools.relay import Relay
-from tests.tools.store import Store, example, snippet
+from tests.tools.store import ConsulStore, example, snippet
 
 pytestmark = needs("consul", "curl")
 
@@ -32,7 +32,7 @@ def save_script(path: Path, text: str) -> None:
     path.chmod(0o755)
 
 
-def test_both_interfaces_see_the_same_key(store: Store, tmp_path: Path) -> None:
+def test_both_interfaces_see_the_same_key(store: ConsulStore, tmp_path: Path) -> None:
     cluster = store.nodes
     printed = run(shell(snippet("consul-kv", store.port).replace("curl", "curl -s")), tmp_path, store.variables)
     assert printed.strip() == example("consul-kv").output.text.strip()
@@ -40,7 +40,7 @@ def test_both_interfaces_see_the_same_key(store: Store, tmp_path: Path) -> None:
     assert native.revision == store.entries("config/")["config/color"]["ModifyIndex"]
 
 
-def test_keys_are_written_listed_checked_and_deleted(store: Store, tmp_path: Path) -> None:
+def test_keys_are_written_listed_checked_and_deleted(store: ConsulStore, tmp_path: Path) -> None:
     def kv(arguments: str, status: int = 0) -> str:
         return run(["consul", "kv", *shlex.split(arguments)], tmp_path, store.variables, status)
 
@@ -63,7 +63,7 @@ def test_keys_are_written_listed_checked_and_deleted(store: Store, tmp_path: Pat
     assert store.entries("") == {}
 
 
-def take_turns(store: Store, folder: Path, command: str, places: int) -> None:
+def take_turns(store: ConsulStore, folder: Path, command: str, places: int) -> None:
     """Start a command more often than it may run at once, and end its jobs one by one."""
     for name in ("running", "may-end"):
         (folder / name).mkdir()
@@ -89,15 +89,15 @@ def take_turns(store: Store, folder: Path, command: str, places: int) -> None:
     assert [key for key, entry in store.entries("locks/").items() if "Session" in entry] == []
 
 
-def test_a_lock_runs_one_job_at_a_time(store: Store, tmp_path: Path) -> None:
+def test_a_lock_runs_one_job_at_a_time(store: ConsulStore, tmp_path: Path) -> None:
     take_turns(store, tmp_path, snippet("consul-lock", store.port), places=1)
 
 
-def test_a_semaphore_runs_two_jobs_at_a_time(store: Store, tmp_path: Path) -> None:
+def test_a_semaphore_runs_two_jobs_at_a_time(store: ConsulStore, tmp_path: Path) -> None:
     take_turns(store, tmp_path, snippet("consul-semaphore", store.port), places=2)
 
 
-def test_a_job_keeps_its_lock_if_the_leader_freezes_just_before_a_renewal(store: Store, tmp_path: Path) -> None:
+def test_a_job_keeps_its_lock_if_the_leader_freezes_just_before_a_renewal(store: ConsulStore, tmp_path: Path) -> None:
     command = snippet("consul-lock", store.port)
     save_script(tmp_path / command.split()[-1], "touch running; until [ -e may-end ]; do sleep 0.1; done; touch done")
     with Relay(store.port) as network:
@@ -111,7 +111,7 @@ def test_a_job_keeps_its_lock_if_the_leader_freezes_just_before_a_renewal(store:
     assert (tmp_path / "done").exists()
 
 
-def test_a_watch_sees_each_change_under_its_prefix_and_no_other(store: Store, tmp_path: Path) -> None:
+def test_a_watch_sees_each_change_under_its_prefix_and_no_other(store: ConsulStore, tmp_path: Path) -> None:
     save_script(tmp_path / "reload.sh", "cat > keys.new; cat keys.new >> calls; mv keys.new keys.json\n")
 
     def wait_until_it_has(expected: dict[str, bytes]) -> None:
@@ -137,12 +137,12 @@ def test_a_watch_sees_each_change_under_its_prefix_and_no_other(store: Store, tm
     assert len((tmp_path / "calls").read_bytes().splitlines()) == 1 + sum(key != "other" for _, key, *_ in steps)
 
 
-def test_keys_move_from_a_real_consul_with_their_flags(store: Store, tmp_path: Path) -> None:
-    def content(source: Store) -> dict[str, tuple[bytes, int]]:
+def test_keys_move_from_a_real_consul_with_their_flags(store: ConsulStore, tmp_path: Path) -> None:
+    def content(source: ConsulStore) -> dict[str, tuple[bytes, int]]:
         return {key: (entry["Value"], entry["Flags"]) for key, entry in source.entries("").items()}
 
     with real_consul(tmp_path) as port:
-        old = Store((port, port), None)
+        old = ConsulStore((port, port), None)
         for path, value in (("folder/", b""), ("a%20b/%C3%A9", bytes(range(256))), (f"c?flags={2**64 - 1}", b"c")):
             old.ask("PUT", f"kv/{path}", value)
         steps = snippet("consul-move", store.port).replace("127.0.0.1:8500", f"127.0.0.1:{port}")

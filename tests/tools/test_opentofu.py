@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.cluster import wait_for
 from tests.tools.programs import COMMAND_LIMIT_S, Running, needs, run
-from tests.tools.store import Store, snippet
+from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("tofu")
 
@@ -30,11 +30,11 @@ resource "terraform_data" "slow" {
 APPLY = ("apply", "-auto-approve")
 
 
-def tofu(store: Store, folder: Path, command: str, *arguments: str, status: int = 0) -> str:
+def tofu(store: ConsulStore, folder: Path, command: str, *arguments: str, status: int = 0) -> str:
     return run(["tofu", command, "-no-color", *arguments], folder, store.variables, status)
 
 
-def checkouts(store: Store, parent: Path, resources: str) -> list[Path]:
+def checkouts(store: ConsulStore, parent: Path, resources: str) -> list[Path]:
     """Return the folders of two people who share nothing but the store."""
     folders = [parent / "ours", parent / "theirs"]
     for folder in folders:
@@ -44,7 +44,7 @@ def checkouts(store: Store, parent: Path, resources: str) -> list[Path]:
     return folders
 
 
-def test_a_state_grows_beyond_the_largest_value_and_shrinks_again(store: Store, tmp_path: Path) -> None:
+def test_a_state_grows_beyond_the_largest_value_and_shrinks_again(store: ConsulStore, tmp_path: Path) -> None:
     ours, theirs = checkouts(store, tmp_path, CONTENT)
     for content in ("small", random.Random(1).randbytes(LARGE_STATE_BYTES // 2).hex(), "small again"):
         (ours / "content").write_text(content, encoding="utf-8")
@@ -55,7 +55,7 @@ def test_a_state_grows_beyond_the_largest_value_and_shrinks_again(store: Store, 
         assert len(content) < stored < len(content) + 10_000, "the whole state, and no chunks of an earlier one"
 
 
-def test_nobody_else_gets_the_state_during_an_apply(store: Store, tmp_path: Path) -> None:
+def test_nobody_else_gets_the_state_during_an_apply(store: ConsulStore, tmp_path: Path) -> None:
     ours, theirs = checkouts(store, tmp_path, SLOW_RESOURCE)
     with Running(["tofu", *APPLY], ours / "apply.log", store.variables) as applying:
         wait_for((ours / "applying").exists, "the apply has begun", COMMAND_LIMIT_S)

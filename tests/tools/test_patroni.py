@@ -19,7 +19,7 @@ from tests.support.cluster import wait_for
 from tests.support.ports import free_ports
 from tests.tools.programs import Running, environment, needs
 from tests.tools.relay import Relay
-from tests.tools.store import Store, snippet
+from tests.tools.store import ConsulStore, snippet
 
 INITDB = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
 """Debian keeps it off the PATH."""
@@ -131,7 +131,7 @@ class Pair:
 
 
 @pytest.fixture
-def pair(store: Store) -> Iterator[Pair]:
+def pair(store: ConsulStore) -> Iterator[Pair]:
     """A primary and its replica, each on its own node, with one note."""
     with server("first", store.ports[0]) as first:
         wait_for(lambda: b"first" in store.ask("GET", "kv/service/shop/leader?raw").body, "a leader", STEP_LIMIT_S, 0.2)
@@ -143,7 +143,7 @@ def pair(store: Store) -> Iterator[Pair]:
             yield both
 
 
-def test_the_replica_is_promoted_when_the_primary_dies(store: Store, pair: Pair) -> None:
+def test_the_replica_is_promoted_when_the_primary_dies(store: ConsulStore, pair: Pair) -> None:
     assert pair.second.role == REPLICA
     pair.first.kill()
     pair.write(pair.second, "two")
@@ -152,7 +152,7 @@ def test_the_replica_is_promoted_when_the_primary_dies(store: Store, pair: Pair)
     assert list(store.entries("service/shop/members/")) == ["service/shop/members/second"]
 
 
-def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: Store, pair: Pair) -> None:
+def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: ConsulStore, pair: Pair) -> None:
     store.freeze_leader_before_renewal(pair.first.network)
     until = time.monotonic() + TIMES["ttl"] + TIMES["loop_wait"]
     pair.wait_until(lambda: time.monotonic() > until, "the session would have ended without its renewals")
@@ -160,7 +160,7 @@ def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: St
     assert "demot" not in pair.first.patroni.log
 
 
-def test_there_are_fail_overs_but_never_two_primaries_while_leaders_are_killed(store: Store, pair: Pair) -> None:
+def test_there_are_fail_overs_but_never_two_primaries_while_leaders_are_killed(store: ConsulStore, pair: Pair) -> None:
     first, second = pair.first, pair.second
     with store.losing_leaders() as killed:
         pair.wait_until(lambda: len(killed) >= 3, "a session would have ended without its renewals")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.tools.programs import needs, run
-from tests.tools.store import Store, example, snippet
+from tests.tools.store import ConsulStore, example, snippet
 
 pytestmark = needs()
 
@@ -61,13 +61,15 @@ def python() -> str:
     pytest.skip("not installed: py-consul")
 
 
-def test_the_program_of_the_guide_takes_a_lock_and_leaves_nothing(python: str, store: Store, tmp_path: Path) -> None:
+def test_the_program_of_the_guide_takes_a_lock_and_leaves_nothing(
+    python: str, store: ConsulStore, tmp_path: Path
+) -> None:
     printed = run([python, "-c", snippet("py-consul", store.port)], tmp_path, store.variables)
     assert printed == example("py-consul").output.text
     assert store.entries("") == {}
 
 
-def test_keys_sessions_and_transactions_work(python: str, store: Store, tmp_path: Path) -> None:
+def test_keys_sessions_and_transactions_work(python: str, store: ConsulStore, tmp_path: Path) -> None:
     (tmp_path / "tour.py").write_text(TOUR, encoding="utf-8")
     assert run([python, "tour.py"], tmp_path, store.variables) == "denied\n"
     assert list(store.entries("")) == ["lock"]

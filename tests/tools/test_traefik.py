@@ -12,7 +12,7 @@ import yaml
 from tests.support.cluster import TIMEOUT_S, wait_for
 from tests.support.ports import free_ports
 from tests.tools.programs import Running, needs, run, shell
-from tests.tools.store import Store, snippet
+from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("traefik", "consul")
 
@@ -35,7 +35,7 @@ def application(text: bytes) -> Iterator[str]:
             server.shutdown()
 
 
-def test_a_route_is_added_changed_and_deleted_while_traefik_runs(store: Store, tmp_path: Path) -> None:
+def test_a_route_is_added_changed_and_deleted_while_traefik_runs(store: ConsulStore, tmp_path: Path) -> None:
     (port,) = free_ports(1)
     rest = {
         "global": {"checkNewVersion": False, "sendAnonymousUsage": False},

@@ -13,7 +13,7 @@ from tests.support.cluster import wait_for
 from tests.support.plain_http import Response, ask_once
 from tests.support.ports import free_ports
 from tests.tools.programs import Running, needs
-from tests.tools.store import Store, snippet
+from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("vault")
 
@@ -57,7 +57,7 @@ class Vault:
 
 
 @pytest.fixture
-def vaults(store: Store, tmp_path: Path) -> Iterator[list[Vault]]:
+def vaults(store: ConsulStore, tmp_path: Path) -> Iterator[list[Vault]]:
     """The active server and the standby, each on its own node, with a secret."""
     with contextlib.ExitStack() as stack:
         both = []
@@ -80,7 +80,7 @@ def vaults(store: Store, tmp_path: Path) -> Iterator[list[Vault]]:
 
 
 def test_secrets_are_stored_and_the_standby_takes_over_when_the_active_server_dies(
-    store: Store, vaults: list[Vault]
+    store: ConsulStore, vaults: list[Vault]
 ) -> None:
     active, standby = vaults
     large = "x" * 200_000
@@ -97,7 +97,7 @@ def test_secrets_are_stored_and_the_standby_takes_over_when_the_active_server_di
     assert standby.succeed("GET", "secret/database")["data"] == {"password": "after"}
 
 
-def test_the_standby_takes_over_while_leaders_are_killed(store: Store, vaults: list[Vault]) -> None:
+def test_the_standby_takes_over_while_leaders_are_killed(store: ConsulStore, vaults: list[Vault]) -> None:
     active, standby = vaults
 
     def secret() -> object:

@@ -64,7 +64,7 @@ def files_with(value: str, *folders: Path) -> list[Path]:
     return found
 
 
-class Reader:
+class Administrator:
     """The administrator at a terminal. Each machine of the service is a folder."""
 
     def __init__(self, terminal: Terminal) -> None:
@@ -123,7 +123,7 @@ class Reader:
         return {b64decode(value).decode() for cache in caches for value in cache["values"]["secrets/shop/"].values()}
 
 
-def set_up(reader: Reader) -> None:
+def set_up(reader: Administrator) -> None:
     (reader.folder / "shop.yaml").write_text(example_with("docs/settings.md", "host: db1").block.text)
     assert MARKER not in reader.follow("--prompt", typed=LEAKED)
     reader.follow("apply shop.yaml --prefix shop/ --yes")
@@ -133,7 +133,7 @@ def set_up(reader: Reader) -> None:
         reader.follow_production(words)
 
 
-def run_the_pipeline(reader: Reader, commands: str, host: str) -> None:
+def run_the_pipeline(reader: Administrator, commands: str, host: str) -> None:
     """Change a setting in git. The pipeline has a log instead of a terminal, and only its own token."""
     (reader.folder / "shop.yaml").write_text(f"db:\n  host: {host}\n")
     log = reader.run(f"(unset MINICLOUD_CLIENT; {commands}) < /dev/null > pipeline.log 2>&1\ncat pipeline.log")
@@ -144,7 +144,7 @@ def run_the_pipeline(reader: Reader, commands: str, host: str) -> None:
     assert MARKER not in reader.run("cloudctl --client pipeline-client export rollout/shop/")
 
 
-def clean_up_after_a_leak(reader: Reader) -> None:
+def clean_up_after_a_leak(reader: Administrator) -> None:
     reader.follow("--prompt", typed=FRESH)
     assert MARKER not in reader.follow("cloudctl rollout shop --wait")
     assert reader.settings_in_use() == {f"db2:{FRESH}"}
@@ -159,7 +159,7 @@ def clean_up_after_a_leak(reader: Reader) -> None:
     reader.follow_production("0 3 * * *")
 
 
-def lose_all_nodes_and_rebuild(reader: Reader, cluster: Cluster) -> None:
+def lose_all_nodes_and_rebuild(reader: Administrator, cluster: Cluster) -> None:
     backup = reader.folder / "backups/minicloud-Mon.ndjson.age"
     good = backup.read_bytes()
     cluster.kill(*NAMES)
@@ -179,7 +179,7 @@ def lose_all_nodes_and_rebuild(reader: Reader, cluster: Cluster) -> None:
     assert "These tokens work again: ann, backup, pipeline, shop." in reader.run(answering("y", restore))
 
 
-def change_the_user_and_the_password(reader: Reader) -> None:
+def change_the_user_and_the_password(reader: Administrator) -> None:
     """The file must change the key that ``put`` has written, and not add a second one beside it."""
     (reader.folder / "secrets.yaml").write_text(reader.read("correct horse").block.text)
     preview = reader.run(f"{reader.read('apply secrets.yaml').block.text.strip()} --yes")
@@ -191,7 +191,7 @@ def change_the_user_and_the_password(reader: Reader) -> None:
 def test_a_password_goes_through_a_leak_a_total_loss_and_a_rebuild(tmp_path: Path) -> None:
     assert {each.block.mark for each in document.examples(GUIDE)} == {"passwords"}
     with cluster_from_init(tmp_path) as (cluster, _), closing(Terminal(tmp_path, ())) as terminal:
-        reader = Reader(terminal)
+        reader = Administrator(terminal)
         set_up(reader)
         instance = reader.read("--service shop").block.text
         pipeline = reader.read("--client pipeline-client --wait").block.text

@@ -10,7 +10,7 @@ from tests.support.scripted_servers import document, found, problem
 
 
 @define
-class Store:
+class BenchServer:
     """Stores keys in memory. ``fails`` returns whether a request with this method gets an error."""
 
     keys: dict[str, bytes] = field(factory=dict)

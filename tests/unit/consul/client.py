@@ -36,7 +36,7 @@ def has_response(connection):
 
 
 @define
-class Client:
+class ConsulClient:
     world: RealWorld
 
     def send(self, method, path, body=None, headers=(), node="follower"):

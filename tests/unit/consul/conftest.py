@@ -1,7 +1,7 @@
 import pytest
 
 from tests.support.world import RealWorld, new_cluster
-from tests.unit.consul.client import Client
+from tests.unit.consul.client import ConsulClient
 
 
 @pytest.fixture(scope="module")
@@ -16,7 +16,7 @@ def make_client(clusters):
     made = []
 
     def make_client(**settings):
-        made.append(Client(RealWorld(clusters.pop() if clusters else new_cluster(), **settings)))
+        made.append(ConsulClient(RealWorld(clusters.pop() if clusters else new_cluster(), **settings)))
         return made[-1]
 
     yield make_client

@@ -1,13 +1,13 @@
 import pytest
 
-from tests.unit.http.stage import Stage
+from tests.unit.http.stage import EchoServer
 
 
 @pytest.fixture
 def stage():
-    return Stage()
+    return EchoServer()
 
 
 @pytest.fixture
 def make_stage():
-    return Stage
+    return EchoServer

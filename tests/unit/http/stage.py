@@ -12,7 +12,7 @@ WALL_CLOCK = 784_111_777.0
 """Sun, 06 Nov 1994 08:49:37 GMT, the date in the examples of RFC 9110."""
 
 
-class Stage:
+class EchoServer:
     def __init__(self, max_connections=DEFAULT_CONNECTIONS):
         self.clock = Clock()
         self.echo = Echo()

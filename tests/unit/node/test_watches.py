@@ -32,7 +32,7 @@ ALL = WatchedKeys("", is_prefix=True)
 K = WatchedKeys("k", is_prefix=False)
 
 
-class Reader:
+class WatchConsumer:
     """Takes all changes as soon as it is told of them, unless it is busy."""
 
     def __init__(self, watch, keys=ALL, after=None):
@@ -85,7 +85,7 @@ class Watched:
 
 def test_a_watcher_is_told_once_for_all_changes_of_a_drain():
     stage = Watched()
-    reader = Reader(stage.watch)
+    reader = WatchConsumer(stage.watch)
     stage.drain(Put("a", b"1"), Put("b", b"1"), Delete("a"))
     assert reader.calls == 1
     assert reader.seen == [(1, 0, "a"), (2, 0, "b"), (3, 0, "a")]
@@ -93,7 +93,7 @@ def test_a_watcher_is_told_once_for_all_changes_of_a_drain():
 
 def test_thousands_of_watchers_of_a_key_are_told_a_few_hundred_at_a_time():
     stage = Watched()
-    readers = [Reader(stage.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
+    readers = [WatchConsumer(stage.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
     stage.apply(Put("k", b"1"))
     assert stage.watches.notify()
     assert sum(reader.calls for reader in readers) == MAX_NOTIFIED
@@ -105,7 +105,7 @@ def test_thousands_of_watchers_of_a_key_are_told_a_few_hundred_at_a_time():
 def test_a_node_tells_thousands_of_readers_without_waiting_for_another_write():
     world = world_of(1)
     node = elect(world).node
-    watchers = [Reader(node.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
+    watchers = [WatchConsumer(node.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
     done = [node.wait_applied(node.store.applied_index + 1, 5.0) for _ in range(3 * MAX_COMPLETED)]
     write(world, "k")
     world.until(lambda: all(read.called for read in done) and all(each.seen for each in watchers), 0.001, "all know")
@@ -114,7 +114,7 @@ def test_a_node_tells_thousands_of_readers_without_waiting_for_another_write():
 def test_changes_concern_only_the_watchers_of_their_keys():
     stage = Watched()
     readers = {
-        name: Reader(stage.watch, WatchedKeys(name.rstrip("*"), name.endswith("*")))
+        name: WatchConsumer(stage.watch, WatchedKeys(name.rstrip("*"), name.endswith("*")))
         for name in ("a", "a*", "a/*", "a/b", "b*", "*")
     }
     stage.drain(Put("a/b", b"1"))
@@ -150,11 +150,11 @@ def lines_executed_by(function):
 def test_watchers_of_other_keys_add_nothing_to_the_cost_of_a_write():
     def cost(others):
         stage = Watched()
-        Reader(stage.watch, K)
+        WatchConsumer(stage.watch, K)
         for number in range(others):
             for name in ("same", f"{number:04}"):
-                Reader(stage.watch, WatchedKeys(name, is_prefix=False))
-                Reader(stage.watch, WatchedKeys(name, is_prefix=True))
+                WatchConsumer(stage.watch, WatchedKeys(name, is_prefix=False))
+                WatchConsumer(stage.watch, WatchedKeys(name, is_prefix=True))
         return lines_executed_by(lambda: stage.drain(Put("k", b"1"), Put("unwatched", b"1")))
 
     assert cost(others=1000) == cost(others=1) > 0
@@ -177,7 +177,7 @@ def test_a_watcher_of_a_prefix_comes_and_goes_without_counting_the_others():
 
 def test_a_slow_watcher_has_no_queue_and_reads_the_watch_buffer():
     stage = Watched()
-    reader = Reader(stage.watch, K)
+    reader = WatchConsumer(stage.watch, K)
     reader.is_busy = True
     for number in range(5):
         stage.drain(Put("k", b"%d" % number), Put("other", b""))
@@ -191,7 +191,7 @@ def test_a_slow_watcher_has_no_queue_and_reads_the_watch_buffer():
 def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
     monkeypatch.setattr(watches_module, "MAX_CHANGES", 3)
     stage = Watched()
-    reader, idle = Reader(stage.watch, K), Reader(stage.watch, WatchedKeys("idle", is_prefix=False))
+    reader, idle = WatchConsumer(stage.watch, K), WatchConsumer(stage.watch, WatchedKeys("idle", is_prefix=False))
     reader.is_busy = True
     for _ in range(6):
         stage.drain(Put("k", b""))
@@ -204,14 +204,14 @@ def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
 def test_a_restore_ends_all_watches_and_begins_a_new_watch_buffer():
     stage = Watched()
     stage.drain(Put("k", b"1"), Stage("r", 0, (("a", b"", 0), ("k", b"2", 0))))
-    reader, other = Reader(stage.watch), Reader(stage.watch, WatchedKeys("other", is_prefix=False))
+    reader, other = WatchConsumer(stage.watch), WatchConsumer(stage.watch, WatchedKeys("other", is_prefix=False))
     stage.drain(Put("k", b"3"), Restore("r", 2), Put("k", b"4"))
     assert isinstance(reader.error, ChangesCompacted)
     assert isinstance(other.error, ChangesCompacted), "it may have had a key that is gone now"
     assert reader.error.revision == 4
     assert reader.seen == []
-    assert isinstance(Reader(stage.watch, after=Position(3)).error, ChangesCompacted)
-    resumed = Reader(stage.watch, after=Position(4))
+    assert isinstance(WatchConsumer(stage.watch, after=Position(3)).error, ChangesCompacted)
+    resumed = WatchConsumer(stage.watch, after=Position(4))
     assert resumed.seen == [(5, 0, "k")]
     assert resumed.changes[0].previous_revision == 4
     stage.drain(Delete("a"))
@@ -232,7 +232,7 @@ def test_many_changes_at_once_are_taken_in_parts():
 def test_a_failing_watcher_harms_nobody_else():
     stage = Watched()
     stage.watch(ALL, lambda: 1 / 0, None)
-    reader = Reader(stage.watch)
+    reader = WatchConsumer(stage.watch)
     with capturedLogs() as logged:
         stage.drain(Put("k", b""))
     assert len(reader.seen) == 1
@@ -241,7 +241,7 @@ def test_a_failing_watcher_harms_nobody_else():
 
 def test_a_watcher_that_stops_is_told_nothing_more():
     stage = Watched()
-    reader = Reader(stage.watch)
+    reader = WatchConsumer(stage.watch)
     stage.apply(Put("k", b""))
     reader.watch.stop()
     reader.watch.stop()
@@ -267,7 +267,7 @@ def test_whenever_a_watcher_begins_reads_or_resumes_it_misses_nothing_and_gets_n
             for reader, _ in readers:
                 reader.take()
         elif step == "new":
-            readers.append((Reader(stage.watch), len(everything)))
+            readers.append((WatchConsumer(stage.watch), len(everything)))
             readers[-1][0].is_busy = len(readers) % 2 == 0
         elif step == "resume":
             for reader, _ in readers:
@@ -288,7 +288,7 @@ def test_whenever_a_watcher_begins_reads_or_resumes_it_misses_nothing_and_gets_n
 
 
 def watch_on(world, node_id, **options):
-    return Reader(world.process(node_id).node.watch, **options)
+    return WatchConsumer(world.process(node_id).node.watch, **options)
 
 
 def test_watchers_on_all_nodes_get_the_same():

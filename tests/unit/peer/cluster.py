@@ -84,7 +84,7 @@ class Notes:
         return sum(each[: len(what)] == what for each in self.all)
 
 
-class Node:
+class PeerNode:
     """A node on the host of the same name."""
 
     def __init__(self, world, node_id, instance_id="", secret=SECRET, cluster_id="c1", index=1):
@@ -133,7 +133,7 @@ class Node:
         return sent
 
 
-class World:
+class PeerCluster:
     """A clock, a network, and nodes."""
 
     def __init__(self):
@@ -141,7 +141,7 @@ class World:
         self.net = MemoryNet(self.clock)
 
     def node(self, node_id, **how):
-        return Node(self, node_id, **how)
+        return PeerNode(self, node_id, **how)
 
     def pair(self, **how):
         """Return two nodes that are linked both ways."""

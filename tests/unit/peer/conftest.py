@@ -1,8 +1,8 @@
 import pytest
 
-from tests.unit.peer.cluster import World
+from tests.unit.peer.cluster import PeerCluster
 
 
 @pytest.fixture
 def world():
-    return World()
+    return PeerCluster()

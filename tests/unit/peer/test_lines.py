@@ -12,7 +12,7 @@ from minicloud.peer.lines import LAST_PIECE, MARK, MAX_UNSENT_BYTES, NEWLINE, PI
 from minicloud.peer.window import FIRST_BYTES, Window
 
 
-class Reader:
+class LineCollector:
     def __init__(self, limit_bytes=10):
         self.lines = []
         self.oversize = []
@@ -29,7 +29,7 @@ class Reader:
 def test_lines_are_the_same_however_their_bytes_arrive(lines, cuts):
     data = b"".join(line + b"\n" for line in lines)
     places = [0, *sorted(min(cut, len(data)) for cut in cuts), len(data)]
-    reader = Reader()
+    reader = LineCollector()
     reader.take(*(data[start:end] for start, end in itertools.pairwise(places)))
     assert reader.lines == lines
     assert reader.oversize == []
@@ -46,27 +46,27 @@ def test_lines_are_the_same_however_their_bytes_arrive(lines, cuts):
     ],
 )
 def test_a_line_over_the_limit_is_reported_once_and_ends_reading(pieces, lines):
-    reader = Reader()
+    reader = LineCollector()
     reader.take(*pieces, b"more\n", b"x" * 30)
     assert reader.oversize == [11]
     assert reader.lines == lines
 
 
 def test_a_line_of_exactly_the_limit_is_read():
-    reader = Reader()
+    reader = LineCollector()
     reader.take(b"1234567890\n", b"12345", b"67890\n")
     assert reader.lines == [b"1234567890"] * 2
 
 
 def test_nothing_is_read_after_reading_was_stopped():
-    reader = Reader()
+    reader = LineCollector()
     reader.protocol.on_line = lambda line: (reader.lines.append(line), reader.protocol.stop_reading())
     reader.take(b"one\ntwo\nthr", b"ee\n")
     assert reader.lines == [b"one"]
 
 
 def test_a_new_limit_applies_to_the_next_line():
-    reader = Reader(limit_bytes=3)
+    reader = LineCollector(limit_bytes=3)
 
     def grow(line):
         reader.lines.append(line)
@@ -97,20 +97,20 @@ def test_the_time_to_read_a_huge_line_grows_linearly_with_its_size():
         reader.take(*[piece] * (size // len(piece)), b"\n")
         return time.process_time() - begin
 
-    linear = min(cost_s(Reader(limit_bytes=size)) for _ in range(3))
+    linear = min(cost_s(LineCollector(limit_bytes=size)) for _ in range(3))
     quadratic = cost_s(QuadraticReader())
     assert linear < quadratic / 8, "on an idle machine, a thirtieth to a hundredth"
 
 
 def test_lines_are_sent_with_a_newline():
-    reader = Reader()
+    reader = LineCollector()
     reader.protocol.send_line(b"one")
     reader.protocol.send_line(b"two")
     assert reader.transport.value() == b"one\ntwo\n"
 
 
 def test_lines_wait_while_the_transport_is_full():
-    reader = Reader()
+    reader = LineCollector()
     protocol, transport = reader.protocol, reader.transport
     assert transport.producer is protocol and transport.streaming
     protocol.pauseProducing()
@@ -123,7 +123,7 @@ def test_lines_wait_while_the_transport_is_full():
 
 
 def test_resuming_stops_when_the_transport_is_full_again():
-    reader = Reader()
+    reader = LineCollector()
     protocol = reader.protocol
     protocol.pauseProducing()
     for line in (b"one", b"two", b"three"):
@@ -146,7 +146,7 @@ def test_resuming_stops_when_the_transport_is_full_again():
 
 
 def test_a_protocol_has_room_until_its_limit_is_exceeded():
-    protocol = Reader().protocol
+    protocol = LineCollector().protocol
     protocol.pauseProducing()
     protocol.send_line(b"x" * MAX_UNSENT_BYTES)
     assert protocol.is_writable
@@ -157,7 +157,7 @@ def test_a_protocol_has_room_until_its_limit_is_exceeded():
 
 
 def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
-    reader = Reader()
+    reader = LineCollector()
     protocol, transport = reader.protocol, reader.transport
     long = bytes(range(11, 256)) * 300
     protocol.use_window(Window(lambda: 0.0))
@@ -178,7 +178,7 @@ def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
 
 
 def test_many_short_ordered_lines_request_confirmations():
-    reader = Reader()
+    reader = LineCollector()
     protocol = reader.protocol
     protocol.use_window(Window(lambda: 0.0))
     for _ in range(100):
@@ -189,7 +189,7 @@ def test_many_short_ordered_lines_request_confirmations():
 
 
 def test_stopping_to_send_drops_waiting_lines_and_lets_the_transport_close():
-    reader = Reader()
+    reader = LineCollector()
     reader.protocol.pauseProducing()
     reader.protocol.send_line(b"late")
     reader.protocol.stop_sending()

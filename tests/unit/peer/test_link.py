@@ -16,7 +16,7 @@ from minicloud.peer.proofs import Keyring
 from minicloud.raft.messages import Heartbeat, TimeoutNow
 from minicloud.wire.handshake import PROTOCOL_VERSION, Challenge, Hello, Proof, Rejection, Welcome, encode_handshake
 from minicloud.wire.messages import encode_message
-from tests.unit.peer.cluster import World
+from tests.unit.peer.cluster import PeerCluster
 
 
 class Owner:
@@ -190,7 +190,7 @@ def test_no_sequence_of_lines_makes_a_dialler_accept_a_stranger_without_the_secr
 
 
 def test_a_connection_accepted_while_the_node_stops_is_closed():
-    world = World()
+    world = PeerCluster()
     n1, n2 = world.pair()
     factory = world.net.listening["n1"]
     before = list(n1.driver.all)

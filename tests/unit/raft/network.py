@@ -1,7 +1,7 @@
 """Several consensus cores with simulated disks on one simulated network: deterministic, and checked after every step.
 
 The driver here carries out a Ready in the order of its fields, like the node's driver, and can crash between any two. A
-restart finds only what is on the ``Disk``.
+restart finds only what is on the ``RaftDisk``.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def learner(node_id: str) -> Member:
 
 
 @define
-class Disk:
+class RaftDisk:
     """Data that survives a crash."""
 
     hard_state: HardState = Factory(HardState)
@@ -95,11 +95,11 @@ class Packet:
 
 
 @define
-class Server:
+class RaftServer:
     """A core with its disk, its state machine, and the outcomes of its clients' reads."""
 
     node_id: str
-    disk: Disk
+    disk: RaftDisk
     core: Raft | None = None
     state: State = ()
     received_state: State = ()
@@ -133,13 +133,13 @@ class Network:
     ) -> None:
         self.random = random.Random(seed)
         self.settings = settings
-        self.servers: dict[str, Server] = {}
+        self.servers: dict[str, RaftServer] = {}
         self.packets: list[Packet] = []
         self.lost: list[Packet] = []
         self.holding: Callable[[Packet], bool] = lambda packet: False
         self.held: list[Packet] = []
         self.blocked: set[tuple[str, str]] = set()
-        self.crash_point: Callable[[Server, str], bool] = lambda server, point: False
+        self.crash_point: Callable[[RaftServer, str], bool] = lambda server, point: False
         self.tear_writes = False
         self.sent: list[Packet] = []
         self.request_id = 0
@@ -155,17 +155,17 @@ class Network:
 
         first = Entry(1, 1, kind=EntryKind.CONFIGURATION, configuration=voters(node_ids))
         for node_id in node_ids:
-            self.add(node_id, Disk(HardState(1), entries=[first]))
+            self.add(node_id, RaftDisk(HardState(1), entries=[first]))
         for node_id in non_members:
-            self.add(node_id, Disk())
+            self.add(node_id, RaftDisk())
 
     # Processes
 
-    def add(self, node_id: str, disk: Disk) -> Server:
-        self.servers[node_id] = Server(node_id, disk)
+    def add(self, node_id: str, disk: RaftDisk) -> RaftServer:
+        self.servers[node_id] = RaftServer(node_id, disk)
         return self.start(node_id)
 
-    def start(self, node_id: str) -> Server:
+    def start(self, node_id: str) -> RaftServer:
         server = self.servers[node_id]
         disk = server.disk
         seed = self.random.getrandbits(32)
@@ -184,7 +184,7 @@ class Network:
         server.reads_waiting.clear()
         server.snapshot_sent_tick.clear()
 
-    def restart(self, node_id: str) -> Server:
+    def restart(self, node_id: str) -> RaftServer:
         self.crash(node_id)
         return self.start(node_id)
 
@@ -192,7 +192,7 @@ class Network:
         return self.servers[node_id].raft
 
     @property
-    def up(self) -> list[Server]:
+    def up(self) -> list[RaftServer]:
         return [server for server in self.servers.values() if server.is_up]
 
     # The driver
@@ -209,7 +209,7 @@ class Network:
                 self.crash(node_id)
         raise AssertionError(f"{node_id} never comes to rest")
 
-    def carry_out(self, server: Server) -> None:
+    def carry_out(self, server: RaftServer) -> None:
         ready = server.raft.ready()
         self._send_all(server, ready.messages_before_sync)
         self._maybe_crash(server, "before hard state")
@@ -237,7 +237,7 @@ class Network:
             self._take_chunk(server, chunk)
         self.check(server)
 
-    def _write(self, server: Server, ready: Ready) -> None:
+    def _write(self, server: RaftServer, ready: Ready) -> None:
         entries = entries_of(ready)
         if self.tear_writes and entries and self.crash_point(server, "in the middle of the entries"):
             server.disk.append(entries[: self.random.randrange(len(entries) + 1)])
@@ -249,29 +249,29 @@ class Network:
             assert seen[0] == entry, f"Log Matching: {entry} and {seen[0]}"
             assert None in (seen[1], known[1]) or seen[1] == known[1], f"Log Matching before {entry}"
 
-    def _maybe_crash(self, server: Server, point: str) -> None:
+    def _maybe_crash(self, server: RaftServer, point: str) -> None:
         if self.crash_point(server, point):
             raise Crash
 
-    def _apply(self, server: Server, entry: Entry) -> None:
+    def _apply(self, server: RaftServer, entry: Entry) -> None:
         known = self.applied.setdefault(entry.index, entry)
         assert known == entry, f"State Machine Safety: {server.node_id} applies {entry}, others applied {known}"
         assert entry.index <= server.disk.last_index, "applied before it is on disk"
         if entry.kind is EntryKind.COMMAND:
             server.state = (*server.state, (entry.index, entry.data))
 
-    def _note_reads(self, server: Server, ready: Ready) -> None:
+    def _note_reads(self, server: RaftServer, ready: Ready) -> None:
         for read in ready.read_states:
             assert read.read_index >= self.min_read_index[read.request_id], "a stale read"
             server.reads_waiting[read.request_id] = read.read_index
         server.reads_aborted.update(ready.reads_aborted)
 
-    def _serve_reads(self, server: Server) -> None:
+    def _serve_reads(self, server: RaftServer) -> None:
         for request_id, index in list(server.reads_waiting.items()):
             if index <= server.raft.last_applied:
                 server.reads_done[request_id] = server.reads_waiting.pop(request_id)
 
-    def _send_all(self, server: Server, envelopes: Iterable[object]) -> None:
+    def _send_all(self, server: RaftServer, envelopes: Iterable[object]) -> None:
         for envelope in envelopes:
             self.send(server.node_id, envelope.to, envelope.message)  # type: ignore[attr-defined]
 
@@ -304,14 +304,14 @@ class Network:
         raft.snapshot_taken(meta, through)
         self.flush(node_id)
 
-    def send_snapshot(self, server: Server, target: str) -> None:
+    def send_snapshot(self, server: RaftServer, target: str) -> None:
         meta = server.disk.snapshot
         assert meta is not None
         data = repr(server.disk.snapshot_state).encode()
         server.snapshot_sent_tick[target] = server.raft.tick_count
         self.send(server.node_id, target, InstallSnapshot(server.raft.current_term, meta, 0, data, len(data)))
 
-    def _take_chunk(self, server: Server, chunk: ReceivedChunk) -> None:
+    def _take_chunk(self, server: RaftServer, chunk: ReceivedChunk) -> None:
         message = chunk.message
         raft = server.raft
         self.send(
@@ -322,7 +322,7 @@ class Network:
         if raft.snapshot_received(message.snapshot):
             server.received_state = ast.literal_eval(message.data.decode())
 
-    def _resend_snapshots(self, server: Server) -> None:
+    def _resend_snapshots(self, server: RaftServer) -> None:
         for target, progress in server.raft.progress.items():
             since = server.snapshot_sent_tick.get(target, 0)
             if progress.mode is Mode.SNAPSHOT and server.raft.tick_count - since >= RESEND_TICKS:
@@ -458,7 +458,7 @@ class Network:
 
     # Safety properties
 
-    def check(self, server: Server) -> None:
+    def check(self, server: RaftServer) -> None:
         """Check Election Safety and Leader Completeness (paper, figure 3), and that terms and indexes never decrease."""
         raft = server.raft
         assert raft.last_applied <= raft.commit_index <= raft.log.last_index
@@ -470,7 +470,7 @@ class Network:
         if raft.role is Role.LEADER:
             self._check_leader(raft)
 
-    def _check_commit(self, server: Server) -> None:
+    def _check_commit(self, server: RaftServer) -> None:
         raft = server.raft
         assert raft.commit_index >= server.highest_commit, "the commit index went back"
         for index in range(max(server.highest_commit, raft.log.base_index) + 1, raft.commit_index + 1):

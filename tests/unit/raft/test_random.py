@@ -9,7 +9,7 @@ from minicloud.raft.errors import Rejected
 from minicloud.raft.messages import InstallSnapshot
 from minicloud.raft.progress import Mode
 from minicloud.raft.role import Role
-from tests.unit.raft.network import LONG_ELECTION_TICKS, Network, Server, learner, member
+from tests.unit.raft.network import LONG_ELECTION_TICKS, Network, RaftServer, learner, member
 
 SEEDS = 240
 SEEDS_PER_TEST = 20
@@ -53,7 +53,7 @@ class Chaos:
         for _ in range(STEPS):
             self.random.choice(actions)()
 
-    def some(self) -> Server | None:
+    def some(self) -> RaftServer | None:
         return self.random.choice(self.network.up) if self.network.up else None
 
     def deliver_some(self) -> None:
@@ -79,7 +79,7 @@ class Chaos:
             if self.random.random() < 0.8:
                 self.network.tick_one(node_id)
 
-    def leader_or_some(self) -> Server | None:
+    def leader_or_some(self) -> RaftServer | None:
         leader = self.network.leader
         return self.network.servers[leader.node_id] if leader and self.random.random() < 0.9 else self.some()
 

@@ -63,7 +63,7 @@ class State:
 
 
 @define
-class Model:
+class StorageModel:
     """The synced state, and the entries that were written since."""
 
     synced: State = field(factory=State)
@@ -102,12 +102,12 @@ class Model:
         self.change(snapshot=snapshot)
 
 
-class Pair:
+class ModelledStorage:
     """A Storage and its model, which get the same calls. ``allowed`` has the states that a crash during the last call may leave."""
 
     def __init__(self, files: MemoryFiles) -> None:
         self.files = files
-        self.model = Model()
+        self.model = StorageModel()
         self.allowed = self.model.possible()
         self.storage: Storage | None = None
 
@@ -120,7 +120,7 @@ class Pair:
         indexes = [item.index for item in storage.recovered.entries]
         assert indexes == list(range(oldest_index(storage), oldest_index(storage) + len(indexes)))
         assert oldest_index(storage) <= matching[0].snapshot_index + 1
-        self.model = Model(matching[0])
+        self.model = StorageModel(matching[0])
         self.allowed = self.model.possible()
         self.storage = storage
 

@@ -9,19 +9,19 @@ from tests.support.storage import (
     entry,
     meta,
 )
-from tests.unit.storage.model import Pair
+from tests.unit.storage.model import ModelledStorage
 
 MAX_STEPS = 400
 
 
-def _new_cluster(pair: Pair) -> None:
+def _new_cluster(pair: ModelledStorage) -> None:
     pair.open()
     pair.set_cluster(CLUSTER_ID)
     pair.append([entry(1)])
     pair.sync()
 
 
-def writing(pair: Pair) -> None:
+def writing(pair: ModelledStorage) -> None:
     """Votes, batches, overwritten conflicts and several segments."""
     _new_cluster(pair)
     pair.save_hard_state(HardState(1, "n1"))
@@ -41,7 +41,7 @@ def writing(pair: Pair) -> None:
     pair.close()
 
 
-def compacting(pair: Pair) -> None:
+def compacting(pair: ModelledStorage) -> None:
     """Two snapshots, each followed by a compaction and more writes."""
     _new_cluster(pair)
     pair.append(entries(2, 10))
@@ -60,7 +60,7 @@ def compacting(pair: Pair) -> None:
     pair.close()
 
 
-def dropping(pair: Pair) -> None:
+def dropping(pair: ModelledStorage) -> None:
     """A compaction that removes many segments, one at a time."""
     _new_cluster(pair)
     for first in range(2, 50, 8):
@@ -72,7 +72,7 @@ def dropping(pair: Pair) -> None:
         pair.sync()
 
 
-def dropping_replaced(pair: Pair) -> None:
+def dropping_replaced(pair: ModelledStorage) -> None:
     """A compaction of segments whose entries were replaced by a record that is not synced yet."""
     _new_cluster(pair)
     for first in range(2, 26, 8):
@@ -86,7 +86,7 @@ def dropping_replaced(pair: Pair) -> None:
         pair.sync()
 
 
-def snapshot_before_sync(pair: Pair) -> None:
+def snapshot_before_sync(pair: ModelledStorage) -> None:
     """A snapshot of an entry that is committed, but not synced on this disk yet."""
     _new_cluster(pair)
     pair.append(entries(2, 9))
@@ -95,7 +95,7 @@ def snapshot_before_sync(pair: Pair) -> None:
     pair.sync()
 
 
-def installing(pair: Pair) -> None:
+def installing(pair: ModelledStorage) -> None:
     """Install a snapshot ahead of the log, one in its middle, one that contradicts it, and an old one."""
     _new_cluster(pair)
     pair.append(entries(2, 12))

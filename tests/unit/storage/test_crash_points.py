@@ -18,7 +18,7 @@ from tests.support.storage import (
     open_storage,
     run_until_crash,
 )
-from tests.unit.storage.model import Pair
+from tests.unit.storage.model import ModelledStorage
 from tests.unit.storage.scripts import (
     MAX_STEPS,
     SCRIPTS,
@@ -39,7 +39,7 @@ def test_a_crash_leaves_the_old_state_or_the_new_one(script, steps):
     for step in steps:
         files = MemoryFiles()
         crash_before(files, step)
-        pair = Pair(files)
+        pair = ModelledStorage(files)
         crashed = run_until_crash(lambda pair=pair: script(pair))
         for survivor in every_outcome(files, SEEDS):
             _assert_continues(pair, survivor)
@@ -48,9 +48,9 @@ def test_a_crash_leaves_the_old_state_or_the_new_one(script, steps):
     pytest.fail("the script never ended")
 
 
-def _assert_continues(pair: Pair, survivor: MemoryFiles) -> None:
+def _assert_continues(pair: ModelledStorage, survivor: MemoryFiles) -> None:
     """Check that storage opens, and that a write survives a power loss."""
-    successor = Pair(survivor)
+    successor = ModelledStorage(survivor)
     successor.allowed = pair.allowed
     successor.open()
     survivor = successor.files = survivor.crash(KeepNothing())
@@ -71,7 +71,7 @@ def test_a_crash_during_recovery_changes_nothing(script, steps):
     for step in steps:
         files = MemoryFiles()
         crash_before(files, step)
-        pair = Pair(files)
+        pair = ModelledStorage(files)
         crashed = run_until_crash(lambda pair=pair: script(pair))
         for wreck in (files.kill(), files.crash(random)):
             if (wreck.fingerprint(), str(pair.allowed)) not in seen:
@@ -82,20 +82,20 @@ def test_a_crash_during_recovery_changes_nothing(script, steps):
     pytest.fail("the script never ended")
 
 
-def _crash_while_opening(pair: Pair, wreck: MemoryFiles) -> None:
-    opened = Pair(wreck.kill())
+def _crash_while_opening(pair: ModelledStorage, wreck: MemoryFiles) -> None:
+    opened = ModelledStorage(wreck.kill())
     opened.allowed = pair.allowed
     opened.open()
     for step in range(MAX_STEPS):
         files = wreck.kill()
         crash_before(files, step)
-        again = Pair(files)
+        again = ModelledStorage(files)
         again.allowed = opened.allowed
         try:
             again.open()
         except MachineStopped:
             for survivor in every_outcome(files, [step]):
-                last = Pair(survivor)
+                last = ModelledStorage(survivor)
                 last.allowed = pair.allowed
                 last.open()
         else:

@@ -29,7 +29,7 @@ from tests.support.storage import (
     snapshot_bytes,
     take_snapshot,
 )
-from tests.unit.storage.model import Pair
+from tests.unit.storage.model import ModelledStorage
 from tests.unit.storage.scripts import MAX_STEPS, SCRIPTS
 
 SEEDS = range(3)
@@ -94,7 +94,7 @@ def test_any_disk_error_stops_the_node_and_loses_nothing(script, operations):
             fail_before(files, step)
         else:
             files.fail_sync(after=step)
-        pair = Pair(files)
+        pair = ModelledStorage(files)
         try:
             script(pair)
         except StorageFailed:
@@ -104,7 +104,7 @@ def test_any_disk_error_stops_the_node_and_loses_nothing(script, operations):
             failed = files._syncs_until_failure is None and operations != CHANGES
             failed = failed or getattr(files, "has_failed", False)
         for survivor in every_outcome(files, SEEDS):
-            successor = Pair(survivor)
+            successor = ModelledStorage(survivor)
             successor.allowed = pair.allowed
             successor.open()
             successor.files = survivor.crash(KeepNothing())
@@ -140,7 +140,7 @@ def _assert_stopped(pair):
 @pytest.mark.thorough
 def test_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(thorough):
     files = MemoryFiles()
-    pair = Pair(files)
+    pair = ModelledStorage(files)
     pair.open()
     pair.set_cluster(CLUSTER_ID)
     pair.append(entries(1, 5))
@@ -149,7 +149,7 @@ def test_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(tho
     allowed = pair.allowed
     roomy = 0
     for free_bytes in range(0, 3000, 3 if thorough else 25):
-        pair = Pair(start.clone())
+        pair = ModelledStorage(start.clone())
         pair.allowed = allowed
         pair.open()
         pair.files.capacity = _used(pair.files) + free_bytes
@@ -194,7 +194,7 @@ def _use_up(pair):
 
 def _assert_has_room_again(pair, survivor):
     survivor.capacity = None
-    successor = Pair(survivor)
+    successor = ModelledStorage(survivor)
     successor.allowed = pair.allowed
     successor.open()
     successor.append([entry(successor.model.now.next_index, 9)])

@@ -12,7 +12,7 @@ from minicloud.raft.entries import HardState
 from minicloud.storage.errors import DiskUnavailable, StorageFailed
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import CLUSTER_ID, crash_before, entry, log_size, meta, oldest_index, run_until_crash
-from tests.unit.storage.model import Pair
+from tests.unit.storage.model import ModelledStorage
 
 lengths = st.integers(0, 40)
 counts = st.integers(1, 6)
@@ -22,7 +22,7 @@ seeds = st.integers(0, 2**32)
 class StorageMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.pair = Pair(MemoryFiles())
+        self.pair = ModelledStorage(MemoryFiles())
         self.term = 1
 
     @initialize()

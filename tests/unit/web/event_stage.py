@@ -29,7 +29,7 @@ def split_events(body):
 
 
 @define
-class Page:
+class EventClient:
     """A client of /events, such as the dashboard."""
 
     connection: Connection
@@ -72,7 +72,7 @@ class Page:
 
 
 @define
-class Stage:
+class EventCluster:
     """Three nodes. node1 leads. Tests can make the time of day step with ``time_of_day_step_s``."""
 
     cluster: StandInCluster = field(factory=StandInCluster)
@@ -144,7 +144,7 @@ class Stage:
     def watch(self, node_id="node1", headers=()):
         connection = self.connect(node_id)
         connection.request("GET", "/events", headers)
-        return Page(connection, self.clock)
+        return EventClient(connection, self.clock)
 
     def ask(self, target, node_id="node1", method="GET", **options):
         connection = self.connect(node_id)

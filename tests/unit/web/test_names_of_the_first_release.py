@@ -4,12 +4,12 @@ import pytest
 from attrs import evolve
 
 from minicloud.web.limits import TOLERANCE_FRESH_S, TOLERANCE_RETRY_S, TOLERANCE_TIMEOUT_S
-from tests.unit.web.event_stage import Stage
+from tests.unit.web.event_stage import EventCluster
 
 
 @pytest.fixture
 def stage():
-    return Stage()
+    return EventCluster()
 
 
 def test_changes_are_also_sent_as_news(stage):

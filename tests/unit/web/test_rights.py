@@ -202,7 +202,7 @@ DECLARED = {
 GUARDED = sorted(name for name, declared in DECLARED.items() if declared.access not in (Access.OPEN, Access.MEMBER))
 
 
-class Stage:
+class GuardedCluster:
     """A cluster with hidden keys, and a token of each kind. ``mixed`` has the leases of ``app``."""
 
     def __init__(self):
@@ -256,7 +256,7 @@ class Stage:
 
 @pytest.fixture(scope="module")
 def stage():
-    return Stage()
+    return GuardedCluster()
 
 
 def assert_forbidden(response, right, case):

@@ -8,13 +8,13 @@ import pytest
 from minicloud.cli.commands.bench import MAX_CONNECTIONS
 from minicloud.http.limits import DEFAULT_CONNECTIONS, SHARE_OF_ONE_ADDRESS
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem
-from tests.unit.cli.bench_server import Store
+from tests.unit.cli.bench_server import BenchServer
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
 
 @pytest.fixture
-def store(network: Network) -> Store:
-    store = Store()
+def store(network: Network) -> BenchServer:
+    store = BenchServer()
     network.serve(SERVER, always=store)
     return store
 
@@ -25,7 +25,7 @@ def bench(cloudctl: Cloudctl, *arguments: str, **more: Any) -> Any:
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
-def test_the_result_is_complete_and_the_keys_are_deleted(store: Store, cloudctl: Cloudctl, workload: str) -> None:
+def test_the_result_is_complete_and_the_keys_are_deleted(store: BenchServer, cloudctl: Cloudctl, workload: str) -> None:
     done = bench(cloudctl, workload, "-o", "json")
     assert done.status == 0
     result = json.loads(done.out)
@@ -40,12 +40,12 @@ def test_the_result_is_complete_and_the_keys_are_deleted(store: Store, cloudctl:
     assert f"All keys are below {result['prefix']}, and are deleted at the end." in done.err
 
 
-def test_a_mixed_load_has_the_requested_share_of_reads(store: Store, cloudctl: Cloudctl) -> None:
+def test_a_mixed_load_has_the_requested_share_of_reads(store: BenchServer, cloudctl: Cloudctl) -> None:
     assert set(json.loads(bench(cloudctl, "mixed", "--reads", "100", "-o", "json").out)["methods"]) == {"put", "get"}
     assert store.requests["PUT"] == 5, "the keys that are written before the measurement"
 
 
-def test_all_keys_are_below_bench_and_have_the_requested_size(store: Store, cloudctl: Cloudctl) -> None:
+def test_all_keys_are_below_bench_and_have_the_requested_size(store: BenchServer, cloudctl: Cloudctl) -> None:
     done = bench(cloudctl, "put", "--keep", "--value-size", "7", "-o", "json")
     prefix = json.loads(done.out)["prefix"]
     assert prefix.startswith("bench/")
@@ -56,18 +56,18 @@ def test_all_keys_are_below_bench_and_have_the_requested_size(store: Store, clou
 
 
 @pytest.mark.thorough
-def test_two_runs_never_share_a_key(store: Store, cloudctl: Cloudctl) -> None:
+def test_two_runs_never_share_a_key(store: BenchServer, cloudctl: Cloudctl) -> None:
     first, second = (json.loads(bench(cloudctl, "put", "--keep", "-o", "json").out)["prefix"] for _ in range(2))
     assert first != second
 
 
-def test_a_table_has_a_row_for_each_method_and_one_for_both(store: Store, cloudctl: Cloudctl) -> None:
+def test_a_table_has_a_row_for_each_method_and_one_for_both(store: BenchServer, cloudctl: Cloudctl) -> None:
     heading, *rows = bench(cloudctl, "mixed", "-o", "table").out.decode().splitlines()
     assert heading.split("  ")[0] == "load"
     assert [row.split()[0] for row in rows] == ["put", "get", "both"]
 
 
-def test_errors_are_counted_separately_and_the_first_one_is_shown(store: Store, cloudctl: Cloudctl) -> None:
+def test_errors_are_counted_separately_and_the_first_one_is_shown(store: BenchServer, cloudctl: Cloudctl) -> None:
     store.fails = lambda method: method == "GET" and store.requests["GET"] > 3
     done = bench(cloudctl, "get", "-o", "json")
     result = json.loads(done.out)
@@ -77,7 +77,7 @@ def test_errors_are_counted_separately_and_the_first_one_is_shown(store: Store, 
     assert store.keys == {}
 
 
-def test_if_every_request_fails_bench_fails_with_the_first_error(store: Store, cloudctl: Cloudctl) -> None:
+def test_if_every_request_fails_bench_fails_with_the_first_error(store: BenchServer, cloudctl: Cloudctl) -> None:
     store.fails = lambda method: method == "GET"
     done = bench(cloudctl, "get")
     assert (done.status, done.out) == (1, b"")
@@ -94,7 +94,7 @@ def test_bench_ends_at_once_if_it_is_not_allowed_to_write(network: Network, clou
 
 
 @pytest.mark.thorough
-def test_the_number_of_undeleted_keys_is_shown(store: Store, cloudctl: Cloudctl) -> None:
+def test_the_number_of_undeleted_keys_is_shown(store: BenchServer, cloudctl: Cloudctl) -> None:
     store.fails = lambda method: method == "DELETE"
     done = bench(cloudctl, "put")
     assert done.status == 0

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from tests.support.scripted_servers import Network, document, member, members
-from tests.unit.cli.bench_server import Store
+from tests.unit.cli.bench_server import BenchServer
 from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 from tests.unit.cli.pages import item, page
 
@@ -164,7 +164,7 @@ def test_status_watch_writes_one_line_of_json_each_time(
 def test_bench_shows_a_progress_bar_and_removes_it(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, encoding: str
 ) -> None:
-    network.serve(SERVER, always=Store())
+    network.serve(SERVER, always=BenchServer())
     stderr = Terminal()
     monkeypatch.setattr(Terminal, "encoding", encoding)
     monkeypatch.setattr("sys.stderr", stderr)

@@ -2,17 +2,17 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.unit.cli.rollout.simulated_service import Machine, World, simulated_world
+from tests.unit.cli.rollout.simulated_service import ServiceMachine, SimulatedService, simulated_world
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
+def world() -> Iterator[SimulatedService]:
     with simulated_world() as world:
         yield world
 
 
 @pytest.fixture
-def one(world: World) -> Machine:
+def one(world: SimulatedService) -> ServiceMachine:
     """An instance whose first process has passed."""
     machine = world.add()
     world.run(5)

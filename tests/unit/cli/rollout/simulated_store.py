@@ -32,7 +32,7 @@ class Entry:
 
 
 @define
-class Store:
+class SimulatedStore:
     now: int = 0
     revision: int = 0
     keys: dict[str, Entry] = field(factory=dict)
@@ -71,10 +71,10 @@ class Store:
         return Item(key, entry.value, entry.revision, 0, 0, len(entry.value), left_s)
 
 
-class Process(Clock):
+class CloudctlProcess(Clock):
     """The reactor of one ``cloudctl``, and its link to the store."""
 
-    def __init__(self, store: Store, is_cut_off: Callable[[], bool], is_slow: Callable[[], bool]) -> None:
+    def __init__(self, store: SimulatedStore, is_cut_off: Callable[[], bool], is_slow: Callable[[], bool]) -> None:
         super().__init__()
         self.rightNow = store.now
         self.store = store
@@ -124,7 +124,7 @@ class Process(Clock):
 
 
 class Lock:
-    def __init__(self, process: Process, name: str, ttl: float) -> None:
+    def __init__(self, process: CloudctlProcess, name: str, ttl: float) -> None:
         self.lost = Deferred()
         self._process = process
         self._store = process.store
@@ -164,8 +164,8 @@ class Lock:
             self._held_until = self._store.now + self._ttl if self._is_held else inf
 
 
-class Client:
-    def __init__(self, process: Process) -> None:
+class SimulatedClient:
+    def __init__(self, process: CloudctlProcess) -> None:
         self._transport = None
         self._process = process
         self._store = process.store
@@ -218,11 +218,11 @@ class Client:
             raise PreconditionFailed("", _PROBLEM)
 
 
-class Reader(PrefixReader):
+class SimulatedPrefixReader(PrefixReader):
     """Only the watch is replaced. ``lags``: whether that watch silently brings no news."""
 
-    def __init__(self, process: Process, lags: Callable[[], bool]) -> None:
-        super().__init__(Client(process), [PREFIX])
+    def __init__(self, process: CloudctlProcess, lags: Callable[[], bool]) -> None:
+        super().__init__(SimulatedClient(process), [PREFIX])
         self._process = process
         self._lags = lags
 

@@ -53,7 +53,7 @@ class Names:
 
 
 @define
-class Stage:
+class Dialing:
     """A clock, a name server, and the attempted connections."""
 
     reactor: MemoryReactorClock = field(factory=MemoryReactorClock)
@@ -77,8 +77,8 @@ class Stage:
 
 
 @pytest.fixture
-def stage() -> Stage:
-    return Stage()
+def stage() -> Dialing:
+    return Dialing()
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def stage() -> Stage:
     ],
 )
 def test_a_connection_to_an_address_needs_no_lookup_and_no_timer(
-    stage: Stage, uri: bytes, host: str, port: int
+    stage: Dialing, uri: bytes, host: str, port: int
 ) -> None:
     connecting = stage.connect(uri)
     assert stage.attempts() == [(host, port, TIMEOUT_S)]
@@ -101,7 +101,7 @@ def test_a_connection_to_an_address_needs_no_lookup_and_no_timer(
     connecting.addErrback(lambda _: None)
 
 
-def test_the_addresses_of_a_name_are_tried_shortly_after_each_other(stage: Stage) -> None:
+def test_the_addresses_of_a_name_are_tried_shortly_after_each_other(stage: Dialing) -> None:
     connecting = stage.connect(b"http://node1:9001/")
     assert (stage.names.lookups, stage.attempts()) == (["node1"], [])
     stage.names.respond(IPv6Address("TCP", "::1", 9001), IPv4Address("TCP", "127.0.0.1", 9001))
@@ -117,7 +117,7 @@ def test_the_addresses_of_a_name_are_tried_shortly_after_each_other(stage: Stage
     assert 4 * NEXT_ADDRESS_AFTER_S < 0.3, "two names of stopped nodes must not delay a command much"
 
 
-def test_a_lookup_has_the_same_timeout_as_a_connection(stage: Stage) -> None:
+def test_a_lookup_has_the_same_timeout_as_a_connection(stage: Dialing) -> None:
     connecting = stage.connect(b"http://silent:9001/")
     stage.reactor.advance(TIMEOUT_S - 0.1)
     assert not connecting.called
@@ -127,7 +127,7 @@ def test_a_lookup_has_the_same_timeout_as_a_connection(stage: Stage) -> None:
     assert stage.attempts() == []
 
 
-def test_lookup_and_connection_together_have_one_timeout(stage: Stage) -> None:
+def test_lookup_and_connection_together_have_one_timeout(stage: Dialing) -> None:
     connecting = stage.connect(b"http://slow:9001/")
     stage.reactor.advance(TIMEOUT_S / 2)
     stage.names.respond(IPv4Address("TCP", "127.0.0.1", 9001))
@@ -137,7 +137,7 @@ def test_lookup_and_connection_together_have_one_timeout(stage: Stage) -> None:
     assert [connector.stoppedConnecting for connector in stage.reactor.connectors] == [True]
 
 
-def test_nothing_is_sent_if_the_process_was_paused_while_it_connected(stage: Stage) -> None:
+def test_nothing_is_sent_if_the_process_was_paused_while_it_connected(stage: Dialing) -> None:
     """After a pause, the connection is often there before the timers run. A retried write could then arrive so late that the nodes have
     forgotten its outcome, and apply it again."""
     sender = Sender(stage.reactor, make_agent(stage.reactor, make_pool(stage.reactor)))
@@ -152,7 +152,7 @@ def test_nothing_is_sent_if_the_process_was_paused_while_it_connected(stage: Sta
     response.addErrback(lambda _: None)
 
 
-def test_cancelling_ends_the_lookup(stage: Stage) -> None:
+def test_cancelling_ends_the_lookup(stage: Dialing) -> None:
     connecting = stage.connect(b"http://silent:9001/")
     connecting.cancel()
     assert connecting.result.check(ConnectingCancelledError)
@@ -160,7 +160,7 @@ def test_cancelling_ends_the_lookup(stage: Stage) -> None:
     assert stage.reactor.getDelayedCalls() == []
 
 
-def test_a_name_without_an_address_fails_the_lookup(stage: Stage) -> None:
+def test_a_name_without_an_address_fails_the_lookup(stage: Dialing) -> None:
     connecting = stage.connect(b"http://nowhere:9001/")
     stage.names.respond()
     assert connecting.result.check(DNSLookupError)
@@ -169,27 +169,27 @@ def test_a_name_without_an_address_fails_the_lookup(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("host", [b"[fe80::1%lo]", b"[fe80::1%25lo]"])
-def test_an_address_keeps_its_zone(stage: Stage, host: bytes) -> None:
+def test_an_address_keeps_its_zone(stage: Dialing, host: bytes) -> None:
     """A lookup would lose it."""
     stage.connect(b"http://%b:9001/" % host)
     assert stage.attempts() == [("fe80::1%lo", 9001, TIMEOUT_S)]
     assert stage.names.lookups == []
 
 
-def test_a_container_name_with_an_underscore_is_looked_up(stage: Stage) -> None:
+def test_a_container_name_with_an_underscore_is_looked_up(stage: Dialing) -> None:
     stage.connect(b"http://project_node-1:9001/")
     assert stage.names.lookups == ["project_node-1"]
     stage.names.respond(IPv4Address("TCP", "10.0.0.7", 9001))
     assert stage.attempts() == [("10.0.0.7", 9001, TIMEOUT_S)]
 
 
-def test_a_name_that_no_certificate_can_have_is_rejected_with_https(stage: Stage) -> None:
+def test_a_name_that_no_certificate_can_have_is_rejected_with_https(stage: Dialing) -> None:
     with pytest.raises(ValueError, match="certificates cannot contain the name 'node_1'; use another name with HTTPS"):
         stage.connect(b"https://node_1:9001/")
 
 
 @pytest.mark.parametrize(("host", "lookups"), [(b"127.0.0.1", 0), (b"[::1]", 0), (b"[fe80::1%lo]", 0), (b"node1", 1)])
-def test_the_certificate_must_be_for_the_host_in_the_url(stage: Stage, host: bytes, lookups: int) -> None:
+def test_the_certificate_must_be_for_the_host_in_the_url(stage: Dialing, host: bytes, lookups: int) -> None:
     stage.context = Mock()
     stage.connect(b"https://%b:9001/" % host).addErrback(lambda _: None)
     assert (len(stage.names.lookups), len(stage.attempts())) == (lookups, 1 - lookups)
@@ -201,7 +201,7 @@ def test_the_certificate_must_be_for_the_host_in_the_url(stage: Stage, host: byt
     stage.context().wrap_bio.assert_called_once_with(ANY, ANY, False, name)
 
 
-def test_a_client_that_is_cancelled_during_a_lookup_tries_no_other_server(stage: Stage) -> None:
+def test_a_client_that_is_cancelled_during_a_lookup_tries_no_other_server(stage: Dialing) -> None:
     agent = Agent.usingEndpointFactory(stage.reactor, HttpEndpoints(stage.reactor, stage.context, TIMEOUT_S))
     client = TwistedClient(["silent:9001", "other:9001"], reactor=stage.reactor, agent=agent)
     outcome = Deferred.fromCoroutine(client.put("k", b"v"))
@@ -211,7 +211,7 @@ def test_a_client_that_is_cancelled_during_a_lookup_tries_no_other_server(stage:
     assert stage.names.lookups == ["silent"]
 
 
-def test_a_lookup_that_times_out_raises_a_connect_error(stage: Stage) -> None:
+def test_a_lookup_that_times_out_raises_a_connect_error(stage: Dialing) -> None:
     """So a node that forwards a request knows that nothing was sent."""
     agent = make_agent(stage.reactor, make_pool(stage.reactor))
     sent = agent.request(b"PUT", b"http://silent:9001/kv/k")
@@ -220,7 +220,7 @@ def test_a_lookup_that_times_out_raises_a_connect_error(stage: Stage) -> None:
     sent.addErrback(lambda _: None)
 
 
-def test_other_schemes_and_invalid_urls_are_rejected(stage: Stage) -> None:
+def test_other_schemes_and_invalid_urls_are_rejected(stage: Dialing) -> None:
     with pytest.raises(SchemeNotSupported, match="expected http or https"):
         stage.connect(b"ftp://127.0.0.1:1/")
     with pytest.raises(ValueError, match="ascii"):

@@ -42,7 +42,7 @@ class RecordingProtocol(Protocol):
 
 
 @define
-class Stage:
+class TlsDialing:
     """A client that connects with TLS to a server, on a simulated clock."""
 
     authority: Authority
@@ -88,13 +88,13 @@ def factory_for(protocol: Protocol) -> Factory:
 
 
 @pytest.fixture
-def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Stage:
+def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> TlsDialing:
     authority = Authority(tmp_path)
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.file))
-    return Stage(authority)
+    return TlsDialing(authority)
 
 
-def test_the_connection_can_be_used_after_the_handshake(stage: Stage) -> None:
+def test_the_connection_can_be_used_after_the_handshake(stage: TlsDialing) -> None:
     stage.connect()
     stage.accept(stage.context())
     assert (stage.connected, stage.protocol.events) == ([], [])
@@ -111,7 +111,7 @@ def test_the_connection_can_be_used_after_the_handshake(stage: Stage) -> None:
     assert stage.protocol.events[-1] == "lost"
 
 
-def test_a_connection_closes_without_waiting_for_the_server(stage: Stage) -> None:
+def test_a_connection_closes_without_waiting_for_the_server(stage: TlsDialing) -> None:
     """A watch pauses its connection between reads, so it would not see the server's answer."""
     stage.connect()
     stage.accept(stage.context())
@@ -120,7 +120,7 @@ def test_a_connection_closes_without_waiting_for_the_server(stage: Stage) -> Non
     assert stage.pump.clientIO.disconnecting
 
 
-def test_a_handshake_has_a_timeout(stage: Stage) -> None:
+def test_a_handshake_has_a_timeout(stage: TlsDialing) -> None:
     stage.connect()
     stage.accept()
     stage.pump.flush()
@@ -137,7 +137,7 @@ def test_a_handshake_has_a_timeout(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("speaks_tls", [True, False])
-def test_cancelling_closes_the_connection(stage: Stage, speaks_tls: bool) -> None:
+def test_cancelling_closes_the_connection(stage: TlsDialing, speaks_tls: bool) -> None:
     connecting = stage.connect()
     stage.accept(stage.context() if speaks_tls else None)
     stage.pump.pump()
@@ -150,7 +150,7 @@ def test_cancelling_closes_the_connection(stage: Stage, speaks_tls: bool) -> Non
     assert stage.protocol.events == []
 
 
-def test_a_refused_connection_has_the_same_reason_as_without_tls(stage: Stage) -> None:
+def test_a_refused_connection_has_the_same_reason_as_without_tls(stage: TlsDialing) -> None:
     stage.connect()
     factory = stage.reactor.tcpClients[0][2]
     factory.clientConnectionFailed(stage.reactor.connectors[0], Failure(ConnectionRefusedError()))
@@ -173,7 +173,7 @@ ALERT = b"\x15\x03\x03\x00\x02\x02\x28"
         (ALERT, "it refused the TLS handshake ("),
     ],
 )
-def test_a_failed_handshake_proves_that_nothing_was_sent(stage: Stage, response: bytes, reason: str) -> None:
+def test_a_failed_handshake_proves_that_nothing_was_sent(stage: TlsDialing, response: bytes, reason: str) -> None:
     stage.connect()
     stage.accept()
     stage.pump.flush()

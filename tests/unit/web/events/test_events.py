@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from minicloud.http.limits import DRAIN_LIMIT_BYTES, STALL_TIMEOUT_S, STOP_LINGER_S, TIMEOUTS_S, Phase
 from minicloud.web.limits import MAX_STREAMS
 from tests.support.memory_http import encode_request
-from tests.unit.web.event_stage import Page, Stage, split_events
+from tests.unit.web.event_stage import EventClient, EventCluster, split_events
 
 
 @pytest.fixture
 def stage():
-    return Stage()
+    return EventCluster()
 
 
 # The head
@@ -40,7 +40,7 @@ def test_the_headers_of_the_stream(stage):
 def test_an_http_1_0_client_gets_no_chunks(stage):
     connection = stage.connect()
     connection.send(b"GET /events HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
-    page = Page(connection, stage.clock)
+    page = EventClient(connection, stage.clock)
     assert "Transfer-Encoding" not in page.head
     assert "Connection: close" in page.head
     assert page.names() == ["cluster", "rates", "changes", "news"]
@@ -63,7 +63,7 @@ def test_head_returns_the_headers_and_keeps_the_connection(stage):
 
 
 def test_the_events_need_no_token():
-    stage = Stage(settings={"auth_token": "secret", "auth_reads": True})
+    stage = EventCluster(settings={"auth_token": "secret", "auth_reads": True})
     assert "200 OK" in stage.watch().head
     assert stage.ask("/events?format=json").code == 200
 
@@ -461,7 +461,7 @@ def test_a_stopping_node_begins_no_stream(stage, target):
 
 
 def test_no_timer_remains_after_the_end():
-    stage = Stage()
+    stage = EventCluster()
     pages = [stage.watch(node_id) for node_id in stage.servers]
     stage.pass_time(1.05)
     for server, page in zip(stage.servers.values(), pages, strict=True):

@@ -11,7 +11,7 @@ from minicloud.raft.configuration import Member, Suffrage
 from minicloud.web.events.changes import ChangeLog
 from minicloud.web.limits import CHECK_INTERVAL_S, KEPT_CHANGES, POLL_INTERVAL_S, POLL_TIMEOUT_S
 from tests.support.stand_in import StandInCluster
-from tests.unit.web.event_stage import Stage
+from tests.unit.web.event_stage import EventCluster
 
 AT = 1000.0
 
@@ -260,7 +260,7 @@ def test_only_the_newest_changes_are_kept_and_the_numbers_continue(scene):
 
 
 def test_changes_are_recorded_without_clients():
-    stage = Stage()
+    stage = EventCluster()
     stage.pass_time(CHECK_INTERVAL_S + 0.02)
     stage.cluster.leader = None
     stage.pass_time(1.0)
@@ -280,7 +280,7 @@ def test_changes_are_recorded_without_clients():
 
 
 def test_each_change_is_sent_once_and_at_once():
-    stage = Stage()
+    stage = EventCluster()
     page = stage.watch()
     stage.pass_time(1.0)
     page.fresh()
@@ -300,7 +300,7 @@ class SlowMember:
     """A client of a node, and node3, which responds late to status requests, as if its disk were slow."""
 
     def __init__(self, node_id="node1"):
-        self.stage = Stage()
+        self.stage = EventCluster()
         self.delays_s = []
         """The delays of the next responses. Later ones have no delay."""
         self.requests = 0
@@ -354,7 +354,7 @@ def test_single_late_responses_are_not_changes():
 
 
 def test_a_late_first_response_is_not_a_change():
-    stage = Stage()
+    stage = EventCluster()
     stage.network.silent.add(stage.address("node3"))
     page = stage.watch()
     stage.pass_time(POLL_TIMEOUT_S - 0.1)
@@ -390,7 +390,7 @@ def test_a_member_that_refuses_connections_is_unreachable_at_once():
 
 
 def test_a_client_sees_when_a_member_is_killed_and_restarted():
-    stage = Stage()
+    stage = EventCluster()
     page = stage.watch()
     stage.pass_time(1.0)
     page.fresh()

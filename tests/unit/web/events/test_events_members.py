@@ -15,7 +15,7 @@ from minicloud.web.limits import (
     STATUS_FRESH_S,
     WATCH_S,
 )
-from tests.unit.web.event_stage import Stage
+from tests.unit.web.event_stage import EventCluster
 
 RESOURCES = {"memory_bytes": 1, "data_dir_bytes": 2, "disk_free_bytes": 3, "disk_total_bytes": 4}
 
@@ -46,7 +46,7 @@ def response(body, head="HTTP/1.1 200 OK", further=""):
 
 @pytest.fixture
 def stage():
-    return Stage()
+    return EventCluster()
 
 
 def own_status(stage, node_id, **changed):
@@ -123,7 +123,7 @@ def test_the_status_of_other_members_is_requested_at_once(stage):
 
 
 def test_the_status_is_requested_every_half_second_without_a_token():
-    stage = Stage(settings={"auth_token": "secret"})
+    stage = EventCluster(settings={"auth_token": "secret"})
     node3 = stage.network.servers[stage.address("node3")] = fake_server(None)
     node3.response = response(own_status(stage, "node3"))
     page = stage.watch()

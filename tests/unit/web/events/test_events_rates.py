@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 from minicloud.common.latencies import Latencies
 from minicloud.web.events.rates import Newest, Rates
 from minicloud.web.limits import KEPT_SAMPLES, SAMPLE_LATENCIES, SHORTEST_SAMPLE_S
-from tests.unit.web.event_stage import Stage
+from tests.unit.web.event_stage import EventCluster
 
 KEY = "/kv/{key}"
 
@@ -142,7 +142,7 @@ def test_the_oldest_items_are_dropped_and_the_numbers_continue():
 
 
 def test_a_new_client_gets_all_samples():
-    stage = Stage()
+    stage = EventCluster()
     stage.pass_time(5.3)
     (first,) = stage.watch().events("rates")
     assert len(first["samples"]) == 5
@@ -166,7 +166,7 @@ def test_a_new_client_gets_all_samples():
 
 
 def test_a_client_gets_a_new_sample_every_second():
-    stage = Stage()
+    stage = EventCluster()
     page = stage.watch()
     page.fresh()
     stage.pass_time(4.3)
@@ -178,7 +178,7 @@ def test_a_client_gets_a_new_sample_every_second():
 
 @pytest.mark.thorough
 def test_only_the_newest_are_kept():
-    stage = Stage()
+    stage = EventCluster()
     for _ in range(KEPT_SAMPLES + 20):
         stage.clock.advance(1.0)
     (first,) = stage.watch().events("rates")
@@ -187,7 +187,7 @@ def test_only_the_newest_are_kept():
 
 
 def test_requests_to_this_node_are_in_its_rates():
-    stage = Stage()
+    stage = EventCluster()
     for number in range(5):
         assert stage.ask(f"/kv/{number}", method="PUT", body=b"x").code == 200
     assert stage.ask("/kv/1").code == 200
