@@ -40,7 +40,7 @@ The followers forward the flood's writes from 127.0.0.1. The leader would take a
 
 
 @frozen
-class Setup:
+class FloodSetup:
     """A cluster and the floods for it."""
 
     name: str
@@ -51,15 +51,15 @@ class Setup:
 
 
 SETUPS = (
-    Setup("1,024 open files", 1024, tuple(name for name in FLOODS if name != GREEDY)),
-    Setup("256 open files", 256, ("silent connections", "busy clients", "silent peers")),
-    Setup("TLS", 1024, ("silent connections", "half headers"), tls=True),
-    Setup("tokens", 1024, (GREEDY,), has_tokens=True),
+    FloodSetup("1,024 open files", 1024, tuple(name for name in FLOODS if name != GREEDY)),
+    FloodSetup("256 open files", 256, ("silent connections", "busy clients", "silent peers")),
+    FloodSetup("TLS", 1024, ("silent connections", "half headers"), tls=True),
+    FloodSetup("tokens", 1024, (GREEDY,), has_tokens=True),
 )
 
 
 @frozen
-class Result:
+class FloodResult:
     """The result of a flood."""
 
     setup: str
@@ -82,7 +82,7 @@ class Result:
         )
 
 
-def attack(folder: Path, setup: Setup, floods: Sequence[str], seconds: float) -> Iterator[Result]:
+def attack(folder: Path, setup: FloodSetup, floods: Sequence[str], seconds: float) -> Iterator[FloodResult]:
     """Start a cluster, and run the floods one after another."""
     command = ("sh", "-c", f'ulimit -n {setup.open_files} && exec "$@"', "sh", *TWISTD)
     keys: dict[str, object] = {"snapshot_entries": 500, "snapshot_trailing_entries": 100}  # to open new files often
@@ -111,7 +111,9 @@ def fill(cluster: Cluster) -> None:
         assert member.ask("GET", "/kv?limit=1000").status == 200
 
 
-def run_flood(cluster: Cluster, setup: Setup, name: str, seconds: float, before_mb: dict[str, float]) -> Result:
+def run_flood(
+    cluster: Cluster, setup: FloodSetup, name: str, seconds: float, before_mb: dict[str, float]
+) -> FloodResult:
     """Flood a cluster and check it."""
     token = ""
     options = {"make_client": partial(SteadyClient, source_host=STEADY_HOST)}
@@ -132,7 +134,7 @@ def run_flood(cluster: Cluster, setup: Setup, name: str, seconds: float, before_
         failures += stop_the_greedy(cluster)
     if not flooding.result():
         failures.append("the flood made no connection")
-    return Result(
+    return FloodResult(
         setup.name,
         name,
         flooding.result(),

@@ -36,7 +36,7 @@ NEVER = 1 << 62
 """A revision that no store reaches."""
 
 
-class Client:
+class FloodConnection:
     """A connection of a flood."""
 
     def __init__(self, connection: socket.socket, number: int, token: str) -> None:
@@ -72,49 +72,49 @@ class Client:
             count -= (await self.receive()).count(b"HTTP/1.1 ")
 
 
-async def _send_nothing(client: Client) -> None:
+async def _send_nothing(client: FloodConnection) -> None:
     await client.receive()
 
 
-async def _send_half_a_header(client: Client) -> None:
+async def _send_half_a_header(client: FloodConnection) -> None:
     await client.send(b"GET /kv/a" + HEADERS + b"X-")
     await client.receive()
 
 
-async def _wait_for_a_revision(client: Client) -> None:
+async def _wait_for_a_revision(client: FloodConnection) -> None:
     await client.send(b"GET /kv/a?min_revision=%d&timeout=300s" % NEVER + HEADERS + END)
     await client.receive()
 
 
-async def _abandon_a_read(client: Client) -> None:
+async def _abandon_a_read(client: FloodConnection) -> None:
     await client.send(b"GET /kv/a?min_revision=%d&timeout=300s" % NEVER + HEADERS + END)
 
 
-async def _list_and_read_nothing(client: Client) -> None:
+async def _list_and_read_nothing(client: FloodConnection) -> None:
     await client.send((b"GET /kv?limit=1000" + HEADERS + END) * 20)
     await asyncio.Event().wait()
 
 
-async def _list(client: Client) -> None:
+async def _list(client: FloodConnection) -> None:
     while True:
         await client.send(b"GET /kv?limit=1000" + HEADERS + END)
         await client.receive_responses(1)
 
 
-async def _send_a_burst_of_heads(client: Client) -> None:
+async def _send_a_burst_of_heads(client: FloodConnection) -> None:
     while True:
         await client.send((b"HEAD /kv?limit=1000" + HEADERS + END) * 400)
         await client.receive_responses(400)
 
 
-async def _send_one_byte_chunks(client: Client) -> None:
+async def _send_one_byte_chunks(client: FloodConnection) -> None:
     """Send a value that is one byte too large, so that the node parses all chunks and stores nothing."""
     await client.send(b"PUT /kv/flood/chunks?forward" + HEADERS + b"Transfer-Encoding: chunked\r\n\r\n")
     await client.send(b"1\r\na\r\n" * (DEFAULT_MAX_VALUE_BYTES + 1))
     await client.receive()
 
 
-async def _read_and_write(client: Client) -> None:
+async def _read_and_write(client: FloodConnection) -> None:
     while True:
         await client.send(b"GET /kv/flood/a" + HEADERS + END)
         await client.receive()
@@ -128,33 +128,33 @@ CACHE = b"".join(b'{"key": "greedy/cache/%d", "value": "x", "ttl": "10m"}\n' % n
 SESSION = b'{"Name": "%b"}' % (b"n" * 256)
 
 
-async def _refresh_a_cache(client: Client) -> None:
+async def _refresh_a_cache(client: FloodConnection) -> None:
     while True:
         await client.ask(b"POST /kv", CACHE, b"Content-Type: application/x-ndjson\r\n")
 
 
-async def _wait_for_a_long_list(client: Client) -> None:
+async def _wait_for_a_long_list(client: FloodConnection) -> None:
     index = re.search(rb"Minicloud-Revision: (\d+)", await client.ask(b"GET /kv/greedy/none"))
     await client.request(b"GET /v1/kv/greedy/cache/?keys&index=%b" % (index[1] if index else b"1"))
     while True:
         await client.receive()
 
 
-async def _leak_sessions(client: Client) -> None:
+async def _leak_sessions(client: FloodConnection) -> None:
     while True:
         await client.ask(b"PUT /v1/session/create", SESSION)
 
 
-async def _leave_lock_delays(client: Client) -> None:
+async def _leave_lock_delays(client: FloodConnection) -> None:
     while created := re.search(rb'"ID":"(.*)"', await client.ask(b"PUT /v1/session/create", b'{"LockDelay": "60s"}')):
         await client.ask(b"PUT /v1/kv/greedy/delayed/%b?acquire=%b" % (created[1], created[1]))
         await client.ask(b"PUT /v1/session/destroy/%b" % created[1])
 
 
-def _leak(line: bytes, headers: bytes = b"") -> Callable[[Client], Awaitable[None]]:
+def _leak(line: bytes, headers: bytes = b"") -> Callable[[FloodConnection], Awaitable[None]]:
     """Return a client that leaves a request open, and reads no more than its first bytes. It forgets a refused one only later."""
 
-    async def leak(client: Client) -> None:
+    async def leak(client: FloodConnection) -> None:
         if (await client.ask(line, headers=headers)).startswith(b"HTTP/1.1 200"):
             await asyncio.Event().wait()
         await asyncio.sleep(FORGET_S)
@@ -162,7 +162,7 @@ def _leak(line: bytes, headers: bytes = b"") -> Callable[[Client], Awaitable[Non
     return leak
 
 
-async def _abandon_a_large_read(client: Client) -> None:
+async def _abandon_a_large_read(client: FloodConnection) -> None:
     line = b"GET /kv/greedy/a?min_revision=%d&timeout=300s" % NEVER
     await client.request(line, headers=b"Cookie: %b\r\n" % (b"x" * 15_000))
 
@@ -187,7 +187,7 @@ class Flood:
     """A number of clients that connect and do the same again and again."""
 
     clients: int
-    use: Callable[[Client], Awaitable[None]]
+    use: Callable[[FloodConnection], Awaitable[None]]
     is_for_peers: bool = False
     """Whether the clients connect to the Raft ports."""
 
@@ -229,7 +229,7 @@ async def _flood(wanted: Flood, ports: Sequence[int], seconds: float, token: str
                 await asyncio.get_running_loop().sock_connect(connection, ("127.0.0.1", port))
                 connected += 1
                 has_begun.set()
-                await wanted.use(Client(connection, number, token))
+                await wanted.use(FloodConnection(connection, number, token))
             await asyncio.sleep(RETRY_S)
 
     clients = asyncio.gather(

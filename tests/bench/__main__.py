@@ -30,7 +30,7 @@ from tests.bench import (
     streams,
 )
 from tests.bench.load import Missing
-from tests.bench.run import Run
+from tests.bench.run import BenchmarkRun
 
 PARTS = {
     "production": production.measure_production,
@@ -113,7 +113,7 @@ def measure(name: str, folder: Path | None, options: dict[str, object]) -> bool:
     began = time.monotonic()
     # On Windows, the removal of a file that was just closed may fail. The results are still valid.
     with tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as own:
-        run = Run(Path(own), **options)
+        run = BenchmarkRun(Path(own), **options)
         try:
             PARTS[name](run)
         except Missing as error:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from minicloud.backups.format import BackupStart, end_document
 from tests.bench.load import VALUE, Missing
-from tests.bench.run import Run, print_head, print_row
+from tests.bench.run import BenchmarkRun, print_head, print_row
 from tests.support.processes import PYTHON_M_CLOUDCTL, environment
 
 CHOSEN_KEYS = 100
@@ -26,7 +26,7 @@ _PRINT_PEAK = (
 _LINE = b'{"key":"%b/%011d","value":"%b","revision":5,"create_revision":5,"version":1,"expires_in":null}\n'
 
 
-def measure_apply(run: Run) -> None:
+def measure_apply(run: BenchmarkRun) -> None:
     """memory and time of `cloudctl apply --only` for 100 keys of a large backup"""
     if sys.platform != "linux":
         raise Missing("the peak of the memory is measured only on Linux")

@@ -13,16 +13,16 @@ from statistics import median_low
 from attrs import frozen
 
 from minicloud import AsyncClient
-from tests.bench.load import KEY, VALUE, Load, Missing
+from tests.bench.load import KEY, VALUE, LoadResult, Missing
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
-from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
+from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row, rate_columns
 
 
 @frozen
 class Cost:
     """The result of one run."""
 
-    load: Load
+    load: LoadResult
     processor_s: float
     """Of this process, with all its threads."""
 
@@ -46,7 +46,7 @@ async def _in_tasks(
     await asyncio.gather(*(repeat(0) for _ in range(tasks)))  # opens the connections
     began, spent_s = time.monotonic(), time.process_time()
     done = sum(await asyncio.gather(*(repeat(began + seconds) for _ in range(tasks))))
-    return Cost(Load(done, 0, time.monotonic() - began), time.process_time() - spent_s)
+    return Cost(LoadResult(done, 0, time.monotonic() - began), time.process_time() - spent_s)
 
 
 async def _value_of(get: Callable[[str | bytes], Awaitable], key: str | bytes) -> bytes:
@@ -92,7 +92,7 @@ def _py_consul(store: Consul, *load) -> Cost:
     return asyncio.run(measure(store.leader()))
 
 
-def measure_clients(run: Run) -> None:
+def measure_clients(run: BenchmarkRun) -> None:
     """PUT and linearizable GET through AsyncClient, and its processor time"""
     if run.peers and not all(map(find_spec, ("aetcd", "consul", "aiohttp"))):
         raise Missing("the peers' clients are not installed: pip install aetcd py-consul aiohttp")

@@ -20,7 +20,7 @@ from minicloud import Client
 from tests.bench.load import KEY, VALUE
 from tests.bench.locks import LOCK, Lock, contend_for
 from tests.bench.peers import Etcd, etcd_in
-from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
+from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row, rate_columns
 from tests.support.cluster import NAMES
 from tests.support.ports import free_ports
 from tests.tools.relay import Relay
@@ -145,7 +145,7 @@ def _port(what: str, leader: int, ports: Sequence[int]) -> int:
     return next(port for port in ports if port != leader) if what == "read on a follower" else leader
 
 
-def measure_distance(run: Run) -> None:
+def measure_distance(run: BenchmarkRun) -> None:
     """write, read and lock hand-over with a round trip of 20 ms between the nodes"""
     with contextlib.ExitStack() as stack:
 

@@ -15,7 +15,7 @@ from statistics import median_low
 from attrs import define, evolve, field
 
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
-from tests.bench.run import Minicloud, Run, print_head, print_row
+from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row
 from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
 from tests.support.processes import TWISTD
 
@@ -47,7 +47,7 @@ class Measured(Cluster):
         return sum(leader.ask("GET", f"/kv/{key}").body != value for key, value in self.acknowledged.items())
 
 
-def measure_failover(run: Run) -> None:
+def measure_failover(run: BenchmarkRun) -> None:
     """the time from the loss of the leader to the next acknowledged write"""
     with cluster_in(run.new_folder(), Measured, TWISTD) as cluster:
         losses = [("is killed", run.failovers, cluster.kill, cluster.start)]
@@ -63,7 +63,7 @@ def measure_failover(run: Run) -> None:
         _measure_patient_clients(run)
 
 
-def _measure_patient_clients(run: Run) -> None:
+def _measure_patient_clients(run: BenchmarkRun) -> None:
     """Add a row for each system, in which a client without a timeout writes through a follower."""
     with contextlib.ExitStack() as stack:
         writes = [(each, ("PUT", "/kv/key", b"value")) for each in stack.enter_context(run.versions())]

@@ -10,8 +10,8 @@ from operator import methodcaller
 from statistics import median_low
 
 from tests.bench import timed_node
-from tests.bench.load import PREFIX, VALUE, Load, wrk
-from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
+from tests.bench.load import PREFIX, VALUE, LoadResult, wrk
+from tests.bench.run import BenchmarkRun, Minicloud, cost_cells, print_head, print_row, rate_columns
 from tests.support.cluster import Cluster, Node, wait_for
 from tests.support.processes import TOP
 
@@ -48,7 +48,7 @@ READY_TIMEOUT_S = 300
 """How long a full node may take to restart or to catch up."""
 
 
-def measure_store(run: Run) -> None:
+def measure_store(run: BenchmarkRun) -> None:
     """memory for each key, and the write rate of a full store and an empty one"""
     with run.versions() as systems:
         full = f"writes a second with {run.keys:,} keys"
@@ -67,7 +67,7 @@ def measure_store(run: Run) -> None:
             print_row(system.name, f"{bytes_per_key:,.0f} bytes", *run.rate_cells(system.name, loads), p99_ms)
 
 
-def measure_history(run: Run) -> None:
+def measure_history(run: BenchmarkRun) -> None:
     """processor time of all nodes for each overwrite, with the history and with it switched off"""
     print_head("overwritten keys", "with the history", "switched off", "ratio")
     for keys in sorted({EMPTY_KEYS, min(run.keys, 100 * EMPTY_KEYS)}):
@@ -81,7 +81,7 @@ def measure_history(run: Run) -> None:
         print_row(f"{keys:,}", f"{kept_us:.1f} µs", f"{off_us:.1f} µs", f"{kept_us / off_us:.2f}")
 
 
-def measure_full_history(run: Run) -> None:
+def measure_full_history(run: BenchmarkRun) -> None:
     """memory and the processor time of a restart, without a history and with a full one"""
     _compile(run)
     names = _names(min(run.keys, FULL_HISTORY_KEYS))
@@ -120,7 +120,7 @@ def _restart_cost_s(system: Minicloud) -> float:
     return node.metrics()["process_cpu_seconds_total"]
 
 
-def measure_ageing(run: Run) -> None:
+def measure_ageing(run: BenchmarkRun) -> None:
     """the memory of a node that gets one write at a time, until its buffers are full"""
     with run.lone_node() as system:
         node = system.leading_node
@@ -141,7 +141,7 @@ def _names(count: int) -> list[str]:
     return [f"{PREFIX}{number:09}" for number in range(count)]
 
 
-def _compile(run: Run) -> None:
+def _compile(run: BenchmarkRun) -> None:
     """Do as pip does. Otherwise each restart may compile the sources."""
     for top in filter(None, (TOP, run.checkout)):
         compileall.compile_dir(top / "minicloud", quiet=1)
@@ -151,7 +151,7 @@ def _follower(cluster: Cluster) -> Node:
     return cluster.members[cluster.others(cluster.leader())[0]]
 
 
-def _write(system: Minicloud, seconds: int, keys: int) -> Load:
+def _write(system: Minicloud, seconds: int, keys: int) -> LoadResult:
     return wrk("PUT", [system.leader()], CLIENTS, seconds, keys=keys)
 
 
@@ -174,7 +174,7 @@ def _fill(system: Minicloud, keys: int) -> float:
     return bytes_per_key
 
 
-def measure_recovery(run: Run) -> None:
+def measure_recovery(run: BenchmarkRun) -> None:
     """how soon a follower of a full cluster is back after a restart, and through a snapshot"""
     _compile(run)
     with run.minicloud(command=timed_node.COMMAND) as system:
@@ -208,7 +208,7 @@ def _catch_up(system: Minicloud, keys: int) -> tuple[int, float]:
     leader = cluster.members[cluster.leader()]
     follower = cluster.members[cluster.others(leader.name)[0]]
 
-    def write(seconds: int) -> Load:
+    def write(seconds: int) -> LoadResult:
         return wrk("PUT", [leader.http_port], CLIENTS, seconds, keys=keys)
 
     before = write(TURN_S)

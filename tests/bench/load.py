@@ -43,7 +43,7 @@ class Missing(Exception):
     """A program that a measurement needs is not installed."""
 
 
-class Load(msgspec.Struct):
+class LoadResult(msgspec.Struct):
     """The result of a load."""
 
     succeeded: int
@@ -77,7 +77,7 @@ def wrk(
     first_key: int = 0,
     keys: int = 1,
     in_series: bool = False,
-) -> Load:
+) -> LoadResult:
     """Load nodes with PUTs, GETs or transactions (TXN) of numbered keys, with one thread for each node.
 
     ``in_series``: whether each request has a new Idempotency-Key like those of our clients. Only for one node and one key.
@@ -90,12 +90,12 @@ def wrk(
         options += ["-H", f"Idempotency-Key: minicloud:{secrets.token_hex(14)}SERIES"]
     arguments = [method, path, *map(str, (first_key, keys, *ports))]
     command = [program("wrk", "Debian's wrk"), *options, f"http://127.0.0.1:{ports[0]}", "--", *arguments]
-    return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=Load)
+    return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=LoadResult)
 
 
 def grpc_load(
     url: str, message: Path, connections: int, streams: int, seconds: int, token: str = ""
-) -> tuple[Load, int]:
+) -> tuple[LoadResult, int]:
     """Repeat a gRPC call, with ``streams`` calls at a time on each connection. Also return the bytes in the responses' bodies.
 
     h2load does not read ``grpc-status``, so it counts a call that has failed as a success.
@@ -117,7 +117,7 @@ def https_load(
     requests: int = 0,
     value: bytes = VALUE,
     curve: str = "",
-) -> Load:
+) -> LoadResult:
     """Repeat a PUT or a GET over TLS, with h2load: wrk cannot leave out the time for its handshakes.
 
     If ``requests`` is given, make that many instead, and count all of them.
@@ -135,7 +135,9 @@ def https_load(
     return load
 
 
-def _h2load(url: str, connections: int, seconds: int, options: Sequence[str], requests: int = 0) -> tuple[Load, int]:
+def _h2load(
+    url: str, connections: int, seconds: int, options: Sequence[str], requests: int = 0
+) -> tuple[LoadResult, int]:
     command = [program("h2load", "Debian's nghttp2-client"), f"-c{connections}", *options]
     if requests:
         command.append(f"-n{requests}")
@@ -148,18 +150,18 @@ def _h2load(url: str, connections: int, seconds: int, options: Sequence[str], re
     counts = re.search(r"(\d+) succeeded, (\d+) failed.* (\d+) 3xx.*\((\d+)\) data", printed, re.DOTALL)
     assert counts is not None, printed
     succeeded, failed, redirected, body_bytes = map(int, counts.groups())
-    return Load(
+    return LoadResult(
         succeeded - redirected, failed + redirected, time.monotonic() - began if requests else seconds
     ), body_bytes
 
 
-def cloudctl_bench(method: str, port: int, connections: int, seconds: int) -> Load:
+def cloudctl_bench(method: str, port: int, connections: int, seconds: int) -> LoadResult:
     """Load a node of minicloud. This is slower than wrk, so the result also depends on its own speed."""
     command = [sys.executable, "-m", "minicloud.cli", "bench", method.lower(), "-s", f"127.0.0.1:{port}"]
     options = {"connections": connections, "duration": seconds, "keys": 1, "value-size": len(VALUE)}
     arguments = [part for name, value in options.items() for part in (f"--{name}", str(value))]
     found = json.loads(_run(seconds, [*command, *arguments, "-o", "json"]))
-    return Load(found["requests"], found["errors"], found["seconds"], found["p99_ms"])
+    return LoadResult(found["requests"], found["errors"], found["seconds"], found["p99_ms"])
 
 
 def _run(seconds: int, command: list[str]) -> str:

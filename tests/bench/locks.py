@@ -15,7 +15,7 @@ from attrs import frozen
 
 from minicloud import Client
 from minicloud.common.latencies import percentile
-from tests.bench.run import Minicloud, Run, print_head, print_row
+from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row
 
 LOCK = "bench/lock"
 
@@ -43,7 +43,7 @@ class Contention:
     entries_per_acquisition: float
 
 
-def measure_locks(run: Run) -> None:
+def measure_locks(run: BenchmarkRun) -> None:
     """acquisitions a second and hand-over time of a lock"""
     with run.versions() as systems:
         columns = ("acquisitions a second", "hand-over: median", "99th percentile", "log entries for each acquisition")

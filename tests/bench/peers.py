@@ -16,7 +16,18 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, grpc_load, https_load, program, wrk
+from tests.bench.load import (
+    KEY,
+    LISTED_KEYS,
+    LISTED_PREFIX,
+    PREFIX,
+    VALUE,
+    LoadResult,
+    grpc_load,
+    https_load,
+    program,
+    wrk,
+)
 from tests.support.certificates import Authority
 from tests.support.cluster import NAMES, wait_for
 from tests.support.plain_http import Response, ask_once
@@ -86,7 +97,7 @@ class Etcd:
         leader = self.leader()
         return next(port for port in self.ports if port != leader)
 
-    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> Load:
+    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> LoadResult:
         """Load the leader, or a follower, with ``Put`` or with ``Range``, which is linearizable by default."""
         port = self.follower() if on_follower else self.leader()
         key = _field(1, KEY.encode())
@@ -101,14 +112,14 @@ class Etcd:
             puts = [{"request_put": {"key": _base64(key.encode()), "value": _base64(VALUE)}} for key in keys]
             self._post("kv/txn", {"success": puts}, token)
 
-    def load_with_listings(self, seconds: int) -> Load:
+    def load_with_listings(self, seconds: int) -> LoadResult:
         """Let one client list LISTED_KEYS with their values, again and again."""
         message = _field(1, LISTED_PREFIX.encode()) + _field(2, _end_of(LISTED_PREFIX))
         return self.call("Range", message, 1, seconds, response_bytes=len(LISTED_KEYS) * len(VALUE))
 
     def call(
         self, name: str, message: bytes, clients: int, seconds: int, response_bytes: int = 0, port: int = 0
-    ) -> Load:
+    ) -> LoadResult:
         """Repeat a call. It has succeeded only if etcd has counted it with the status OK, and its response is long enough."""
         file = self.folder / "message"
         file.write_bytes(struct.pack(">BI", 0, len(message)) + message)
@@ -120,7 +131,7 @@ class Etcd:
         succeeded = min(load.succeeded, self._count_ok(port, name) - before)
         if body_bytes < succeeded * response_bytes:
             succeeded = 0
-        return Load(succeeded, load.failed + load.succeeded - succeeded, load.seconds)
+        return LoadResult(succeeded, load.failed + load.succeeded - succeeded, load.seconds)
 
     def require_login(self) -> None:
         """Create the administrator, and the user of the loads."""
@@ -236,7 +247,7 @@ class Consul:
         leader = self.leader()
         return next(port for port in self.ports.values() if port != leader)
 
-    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> Load:
+    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> LoadResult:
         """Load the leader, or a follower, with PUTs or consistent GETs."""
         port = self.follower() if on_follower else self.leader()
         if self.https is None:
@@ -248,7 +259,7 @@ class Consul:
             keys = LISTED_KEYS[first : first + 50]
             self._put("/v1/txn", [{"KV": {"Verb": "set", "Key": key, "Value": _base64(VALUE)}} for key in keys])
 
-    def load_with_listings(self, seconds: int) -> Load:
+    def load_with_listings(self, seconds: int) -> LoadResult:
         """Let one client list LISTED_KEYS with their values, again and again. This needs TLS."""
         target = f"/v1/kv/{LISTED_PREFIX}?recurse&consistent"
         port = self.leader()
@@ -278,7 +289,7 @@ class Consul:
         return ask_once(port, method, target, body, {"X-Consul-Token": token}, https=self.https)
 
 
-def load_as_consul(method: str, port: int, clients: int, seconds: int) -> Load:
+def load_as_consul(method: str, port: int, clients: int, seconds: int) -> LoadResult:
     """Load a node through Consul's routes."""
     return wrk(method, [port], clients, seconds, path=_consul_path(method))
 

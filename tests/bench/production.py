@@ -9,10 +9,10 @@ from operator import methodcaller
 
 from attrs import frozen
 
-from tests.bench.load import KEY, LISTED_KEYS, VALUE, Load, https_load
+from tests.bench.load import KEY, LISTED_KEYS, VALUE, LoadResult, https_load
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
 from tests.bench.rates import CLIENTS, LOADS
-from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
+from tests.bench.run import BenchmarkRun, Minicloud, cost_cells, print_head, print_row, rate_columns
 
 System = Minicloud | Etcd | Consul
 
@@ -35,7 +35,7 @@ class CountedLoad:
     value: bytes = VALUE
     curve: str = ""
 
-    def make(self, seconds: int, system: Minicloud) -> Load:
+    def make(self, seconds: int, system: Minicloud) -> LoadResult:
         port = system.follower() if self.on_follower else system.leader()
         count = self.per_second * seconds
         return https_load(
@@ -71,7 +71,7 @@ def _prepare(systems: Sequence[System]) -> None:
         system.load("PUT", 1, 1)  # writes the key that GET reads
 
 
-def measure_production(run: Run) -> None:
+def measure_production(run: BenchmarkRun) -> None:
     """PUT, GET, a forwarded PUT and a listing, with TLS and tokens as cloudctl init sets them up"""
     with contextlib.ExitStack() as stack:
         systems: list[System] = [*stack.enter_context(run.versions(run.as_in_production))]
@@ -81,7 +81,7 @@ def measure_production(run: Run) -> None:
             systems += [etcd, etcd.on_one_connection(), consul]
         _prepare(systems)
 
-        def row(what: str, clients: int, load: Callable[[System], Load]) -> None:
+        def row(what: str, clients: int, load: Callable[[System], LoadResult]) -> None:
             measures = {system.name: partial(load, system) for system in systems}
             print_row(what, clients, *run.compare(f"{what} with {clients} clients", measures))
 
@@ -93,7 +93,7 @@ def measure_production(run: Run) -> None:
         row(LISTING, 1, methodcaller("load_with_listings", run.seconds))
 
 
-def measure_costs(run: Run) -> None:
+def measure_costs(run: BenchmarkRun) -> None:
     """the processor time of all nodes for each request, to compare with --checkout"""
     with run.versions() as systems:
         _begin_costs(systems)
@@ -102,7 +102,7 @@ def measure_costs(run: Run) -> None:
                 print_row(what, clients, *_costs(run, systems, methodcaller("load", method, clients, run.seconds)))
 
 
-def measure_tls_costs(run: Run) -> None:
+def measure_tls_costs(run: BenchmarkRun) -> None:
     """the same with TLS and tokens, also for new connections, forwarding and large values"""
     with run.versions(run.as_in_production) as systems:
         _begin_costs(systems)
@@ -116,6 +116,6 @@ def _begin_costs(systems: Sequence[Minicloud]) -> None:
     print_head("processor time of all nodes", "clients", *rate_columns([system.name for system in systems]))
 
 
-def _costs(run: Run, systems: Sequence[Minicloud], load: Callable[[Minicloud], Load]) -> list[str]:
+def _costs(run: BenchmarkRun, systems: Sequence[Minicloud], load: Callable[[Minicloud], LoadResult]) -> list[str]:
     measures = {system.name: partial(system.cost_us, partial(load, system)) for system in systems}
     return cost_cells(list(run.alternate(measures).values()), "{:,.0f} µs")

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from functools import partial
 
 from minicloud.service.open_files import allowance
-from tests.bench.load import KEY, PREFIX, VALUE, Load, wrk
+from tests.bench.load import KEY, PREFIX, VALUE, LoadResult, wrk
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in, load_as_consul
-from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
+from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row, rate_columns
 from tests.support.plain_http import Connection, Request, ask_once
 
 LOADS = {"PUT": "PUT", "GET": "linearizable GET"}
@@ -25,7 +25,7 @@ CLIENTS = 64
 BLOCKED_QUERIES = 1000
 
 
-def measure_requests(run: Run) -> None:
+def measure_requests(run: BenchmarkRun) -> None:
     """PUT and linearizable GET on the leader"""
     with contextlib.ExitStack() as stack:
         systems: list[Minicloud | Etcd | Consul] = [*stack.enter_context(run.versions())]
@@ -41,13 +41,13 @@ def measure_requests(run: Run) -> None:
                 print_row(what, clients, *run.compare(f"{what} with {clients} clients", measures))
 
 
-def measure_other_requests(run: Run) -> None:
+def measure_other_requests(run: BenchmarkRun) -> None:
     """transactions, and reads from all nodes"""
 
-    def transactions(system: Minicloud) -> Load:
+    def transactions(system: Minicloud) -> LoadResult:
         return wrk("TXN", [system.leader()], CLIENTS, run.seconds, keys=2)
 
-    def reads(system: Minicloud) -> Load:
+    def reads(system: Minicloud) -> LoadResult:
         return wrk("GET", system.cluster.ports, CLIENTS, run.seconds)
 
     with run.versions() as systems:
@@ -58,13 +58,13 @@ def measure_other_requests(run: Run) -> None:
             print_row(what, *run.compare(what, {system.name: partial(load, system) for system in systems}))
 
 
-def measure_consul_routes(run: Run) -> None:
+def measure_consul_routes(run: BenchmarkRun) -> None:
     """PUT and consistent GET under /v1/kv/, and writes beside blocked queries"""
 
-    def load(method: str, system: Minicloud | Consul) -> Load:
+    def load(method: str, system: Minicloud | Consul) -> LoadResult:
         return load_as_consul(method, system.leader(), CLIENTS, run.seconds)
 
-    def write_beside_queries(system: Minicloud | Consul) -> Load:
+    def write_beside_queries(system: Minicloud | Consul) -> LoadResult:
         with blocked_queries(system.leader(), BLOCKED_QUERIES):
             return load("PUT", system)
 
@@ -105,12 +105,12 @@ def blocked_queries(port: int, count: int) -> Iterator[None]:
         assert not ended, f"{ended} of {count} queries did not stay blocked"
 
 
-def measure_tokens(run: Run) -> None:
+def measure_tokens(run: BenchmarkRun) -> None:
     """PUT and GET with a prefix token and with the administrator's token"""
     administrator = secrets.token_hex(16)
     with run.minicloud(auth_token=administrator, auth_reads=True) as system:
 
-        def load(method: str, token: str) -> Load:
+        def load(method: str, token: str) -> LoadResult:
             return wrk(method, [system.leader()], CLIENTS, run.seconds, token=token)
 
         wanted = json.dumps({"name": "bench", "prefixes": [PREFIX]}).encode()

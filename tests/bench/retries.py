@@ -8,12 +8,12 @@ from statistics import median_low
 from tests.bench import small_node
 from tests.bench.load import wrk
 from tests.bench.rates import CLIENTS
-from tests.bench.run import Run, print_head, print_row
+from tests.bench.run import BenchmarkRun, print_head, print_row
 
 _MIB = 1024 * 1024
 
 
-def measure_idempotency(run: Run) -> None:
+def measure_idempotency(run: BenchmarkRun) -> None:
     """the leader's processor time for a PUT with an Idempotency-Key, and without"""
     with run.minicloud() as system:
 
@@ -32,7 +32,7 @@ def measure_idempotency(run: Run) -> None:
     print_row("PUT", *costs, f"{median_low(ratios):.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}")
 
 
-def measure_sustained(run: Run) -> None:
+def measure_sustained(run: BenchmarkRun) -> None:
     """PUTs with an Idempotency-Key for rounds x seconds without a break, on nodes with the limits for 512 MiB"""
     with run.minicloud(command=small_node.COMMAND) as system:
         load = wrk("PUT", [system.leader()], CLIENTS, run.rounds * run.seconds, in_series=True)

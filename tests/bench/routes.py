@@ -23,8 +23,8 @@ from attrs import frozen
 
 from tests.bench import small_timed_node, timed_node
 from tests.bench.route_stage import ADMIN_TOKEN, PreparedCluster
-from tests.bench.route_table import TABLE, Ask, MakeAsk, Row
-from tests.bench.run import Run, print_head, print_row
+from tests.bench.route_table import TABLE, Ask, MakeAsk, RouteRow
+from tests.bench.run import BenchmarkRun, print_head, print_row
 from tests.bench.small_node import MEMORY_BYTES
 from tests.support.cluster import Node
 
@@ -63,7 +63,7 @@ class Measurement:
     has_elected: bool
 
 
-def measure_routes(run: Run, rows: Sequence[Row] = TABLE) -> None:
+def measure_routes(run: BenchmarkRun, rows: Sequence[RouteRow] = TABLE) -> None:
     """the longest turn and the peak of memory for the largest request of each route, on nodes with the limits for 512 MiB"""
     results: dict[str, Measurement] = {}
     with run.minicloud(command=small_timed_node.COMMAND, auth_token=ADMIN_TOKEN) as system:
@@ -83,7 +83,7 @@ def measure_routes(run: Run, rows: Sequence[Row] = TABLE) -> None:
     print_row("peak of memory", _mib(max(each.peak_bytes for each in results.values())))
 
 
-def _best(run: Run, stage: PreparedCluster, row: Row, make: MakeAsk, copies: int) -> Measurement:
+def _best(run: BenchmarkRun, stage: PreparedCluster, row: RouteRow, make: MakeAsk, copies: int) -> Measurement:
     """Measure until a run meets the goal, and return the best one. A wrong response, an election or a lack of memory counts in each run."""
     name = f"{row.route}, {row.what}{', beyond the limit' if make is row.beyond else ''}, {copies} at once"
     runs: list[Measurement] = []

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from attrs import define, field, frozen
 
-from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, cloudctl_bench, https_load, wrk
+from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, LoadResult, cloudctl_bench, https_load, wrk
 from tests.support.cluster import NAMES, Cluster, Node, cluster_in
 from tests.support.ports import free_range
 from tests.support.processes import PYTHON_M_CLOUDCTL, TWISTD, run
@@ -54,7 +54,7 @@ class Minicloud:
         """Return the HTTP port of a follower."""
         return self.cluster.members[self.cluster.others(self.cluster.leader())[0]].http_port
 
-    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> Load:
+    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> LoadResult:
         """Load the leader, or a follower, with PUTs or linearizable GETs."""
         port = self.follower() if on_follower else self.leader()
         if self.token:
@@ -75,13 +75,13 @@ class Minicloud:
     def write_listed_keys(self) -> None:
         self.import_keys(LISTED_KEYS)
 
-    def load_with_listings(self, seconds: int) -> Load:
+    def load_with_listings(self, seconds: int) -> LoadResult:
         """Let one client list LISTED_KEYS with their values, again and again. This needs TLS."""
         target = f"/kv?prefix={LISTED_PREFIX}&limit={len(LISTED_KEYS)}"
         assert len(self.leading_node.json(target)["items"]) == len(LISTED_KEYS)
         return https_load("GET", self.leader(), target, self.token, 1, seconds)
 
-    def cost_us(self, make_load: Callable[[], Load]) -> float:
+    def cost_us(self, make_load: Callable[[], LoadResult]) -> float:
         """Make a load, and return the processor time of all nodes together for each request."""
         before_s = self._processor_s()
         load = make_load()
@@ -96,7 +96,7 @@ StartCluster = Callable[..., contextlib.AbstractContextManager[Minicloud]]
 
 
 @define
-class Run:
+class BenchmarkRun:
     """One run of the benchmark. ``__main__`` explains the options."""
 
     folder: Path
@@ -179,11 +179,11 @@ class Run:
                 results[name].append(measures[name]())
         return results
 
-    def compare(self, what: str, measures: Mapping[str, Callable[[], Load]]) -> list[str]:
+    def compare(self, what: str, measures: Mapping[str, Callable[[], LoadResult]]) -> list[str]:
         """Return the cells of a row: the median rates, and the ratio of the first to the best of the others."""
         return self.rate_cells(what, self.alternate(measures))
 
-    def rate_cells(self, what: str, loads: Mapping[str, Sequence[Load]]) -> list[str]:
+    def rate_cells(self, what: str, loads: Mapping[str, Sequence[LoadResult]]) -> list[str]:
         """Return the cells for loads that have alternated. See ``compare``."""
         for name, own in loads.items():
             if (failed := sum(load.failed for load in own)) or not all(load.succeeded for load in own):
@@ -202,7 +202,7 @@ class Run:
 
 
 def rate_columns(names: Sequence[str]) -> list[str]:
-    """Return the headings for the cells of ``Run.compare``."""
+    """Return the headings for the cells of ``BenchmarkRun.compare``."""
     ratio = "ratio to the best" if len(names) > 2 else "ratio"
     return [*names, ratio, "in single rounds"] if len(names) > 1 else [*names]
 

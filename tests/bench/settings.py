@@ -10,7 +10,7 @@ from statistics import median
 
 from attrs import frozen
 
-from tests.bench.run import Run, print_head, print_row
+from tests.bench.run import BenchmarkRun, print_head, print_row
 from tests.support.processes import PYTHON_M_CLOUDCTL, environment
 
 SETTINGS = 100
@@ -33,7 +33,7 @@ class Start:
     processor_ms: float
 
 
-def measure_run(run: Run) -> None:
+def measure_run(run: BenchmarkRun) -> None:
     """the time of cloudctl run with 100 settings, and of cloudctl get"""
     with run.minicloud() as system:
         for prefix, count in (("shop/", SETTINGS), ("first/", SETTINGS // 2), ("second/", SETTINGS // 2)):

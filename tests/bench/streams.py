@@ -13,8 +13,8 @@ from statistics import median_low
 
 from minicloud.common.latencies import percentile
 from minicloud.service.open_files import _raised_limit
-from tests.bench.load import VALUE, Load
-from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
+from tests.bench.load import VALUE, LoadResult
+from tests.bench.run import BenchmarkRun, Minicloud, cost_cells, print_head, print_row, rate_columns
 
 OTHER_WATCHERS = 100
 FLEETS = (200, 2000)
@@ -32,7 +32,7 @@ MOVED_KEYS = 100_000
 TIMEOUT_S = 60
 
 
-def measure_watches(run: Run) -> None:
+def measure_watches(run: BenchmarkRun) -> None:
     """the time from a write to its event, and the cost of many watchers"""
     with run.versions() as systems:
         print_head("from a write to its event", "watchers on other keys", "median", "99th percentile")
@@ -44,7 +44,7 @@ def measure_watches(run: Run) -> None:
     _measure_fleets(run)
 
 
-def _measure_fleets(run: Run) -> None:
+def _measure_fleets(run: BenchmarkRun) -> None:
     _raised_limit()  # Many systems allow only 1,024 open files by default.
     with run.versions(run.lone_node) as systems:
         print_head("watchers", "keys in the apply", *rate_columns([system.name for system in systems]))
@@ -74,7 +74,7 @@ class _Fleet:
         """Return the node's processor time for an apply, until all watchers have its last event."""
         return self.system.cost_us(partial(self._apply, keys, SMALL_APPLIES if keys == 1 else 1)) / 1000
 
-    def _apply(self, keys: int, times: int) -> Load:
+    def _apply(self, keys: int, times: int) -> LoadResult:
         began = time.monotonic()
         for _ in range(times):
             values = {f"{number:04}": secrets.token_hex(len(VALUE) // 2) for number in range(keys)}
@@ -83,7 +83,7 @@ class _Fleet:
             last_value = values[max(values)].encode()
             for watcher in self._watchers:
                 _read_until(watcher, last_value)
-        return Load(times, 0, time.monotonic() - began)
+        return LoadResult(times, 0, time.monotonic() - began)
 
 
 def _read_until(watcher: socket.socket, wanted: bytes) -> None:
@@ -126,7 +126,7 @@ def _connect(port: int) -> http.client.HTTPConnection:
     return http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
 
 
-def measure_transfers(run: Run) -> None:
+def measure_transfers(run: BenchmarkRun) -> None:
     """keys a second in an import and in an export"""
     keys = min(run.keys, MOVED_KEYS)
     with run.versions() as systems:

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.load import KEY, PREFIX, VALUE, Load, https_load, wrk
+from tests.bench.load import KEY, PREFIX, VALUE, LoadResult, https_load, wrk
 from tests.bench.peers import etcd_in
-from tests.bench.run import Run
+from tests.bench.run import BenchmarkRun
 from tests.support.cluster import Cluster, cluster_in
 
 
@@ -21,19 +21,19 @@ def test_runs_alternate_and_the_ratio_is_to_the_best_median(tmp_path: Path) -> N
     rates = {"ours": [300, 100, 200], "erratic": [900, 10, 20], "steady": [100, 100, 50]}
     order = []
 
-    def measure(name: str) -> Load:
+    def measure(name: str) -> LoadResult:
         order.append(name[0])
-        return Load(rates[name].pop(0), 0, 1.0)
+        return LoadResult(rates[name].pop(0), 0, 1.0)
 
-    run = Run(tmp_path, rounds=3)
+    run = BenchmarkRun(tmp_path, rounds=3)
     cells = run.compare("PUT", {name: partial(measure, name) for name in rates})
     assert cells == ["200", "20", "100", "2.00", "1.00 to 4.00"]
     assert ("".join(order), run.failures) == ("oesesosoe", [])
 
 
 def test_failed_requests_are_reported(tmp_path: Path) -> None:
-    run = Run(tmp_path)
-    run.compare("PUT", {"ours": lambda: Load(9, 1, 1.0), "silent": lambda: Load(0, 0, 1.0)})
+    run = BenchmarkRun(tmp_path)
+    run.compare("PUT", {"ours": lambda: LoadResult(9, 1, 1.0), "silent": lambda: LoadResult(0, 0, 1.0)})
     assert run.failures == ["PUT, ours: 1 failed, 9 succeeded", "PUT, silent: 0 failed, 0 succeeded"]
 
 
@@ -67,7 +67,7 @@ def test_only_calls_that_etcd_has_carried_out_are_counted(tmp_path: Path) -> Non
 @pytest.mark.thorough
 @needs("h2load")
 def test_the_set_up_of_init_runs_and_only_requests_with_its_token_count(tmp_path: Path) -> None:
-    with Run(tmp_path).as_in_production() as system:
+    with BenchmarkRun(tmp_path).as_in_production() as system:
         put = partial(https_load, "PUT", system.follower(), connections=2, seconds=1, requests=20)
         loads = [put(f"/kv/{KEY}", system.token), put("/kv/outside", system.token), put(f"/kv/{KEY}", "wrong")]
         assert [load.succeeded for load in loads] == [20, 0, 0]

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.cloudctl_cluster import Cluster, run_example
+from tests.support.cloudctl_cluster import CloudctlCluster, run_example
 from tests.support.cluster import NAMES, cluster_in, wait_for
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
 
@@ -21,16 +21,16 @@ UP = b"\x1b[1A"
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudctlCluster]:
     """A cluster for tests that leave it unchanged."""
-    with cluster_in(tmp_path_factory.mktemp("shared"), Cluster) as cluster:
+    with cluster_in(tmp_path_factory.mktemp("shared"), CloudctlCluster) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
+def cluster(tmp_path: Path) -> Iterator[CloudctlCluster]:
     """A cluster for tests that stop nodes."""
-    with cluster_in(tmp_path, Cluster) as cluster:
+    with cluster_in(tmp_path, CloudctlCluster) as cluster:
         yield cluster
 
 
@@ -41,7 +41,7 @@ def role(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.mark.parametrize("node_id", [pytest.param("node1", marks=pytest.mark.quick), "node3"])
-def test_the_walkthrough_works_through_every_node(shared: Cluster, node_id: str) -> None:
+def test_the_walkthrough_works_through_every_node(shared: CloudctlCluster, node_id: str) -> None:
     server = shared.server(node_id)
     assert "created, revision" in shared.cloudctl("put", "foo", "bar", server=server).stdout
     assert shared.cloudctl("get", "foo", server=server).stdout == "bar"
@@ -58,7 +58,7 @@ def test_the_walkthrough_works_through_every_node(shared: Cluster, node_id: str)
 
 
 @pytest.mark.thorough
-def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: Cluster) -> None:
+def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: CloudctlCluster) -> None:
     assert cluster.cloudctl("put", "k", "v").returncode == 0
     left = cluster.leader()
     cluster.kill(*cluster.others(left))
@@ -73,7 +73,7 @@ def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: Clus
 
 
 @pytest.mark.thorough
-def test_every_key_can_be_used(shared: Cluster) -> None:
+def test_every_key_can_be_used(shared: CloudctlCluster) -> None:
     keys = ["a//b", "a/../b", "%2Fx", "ключ", "..", "-5", "x" * 1024]
     follower = shared.server(shared.followers()[0])
     for key in keys:
@@ -86,13 +86,13 @@ def test_every_key_can_be_used(shared: Cluster) -> None:
 @pytest.mark.parametrize(
     ("key", "reason"), [("x" * 1025, "a key has"), ("a\nb", "a key must not have control")], ids=["long", "newline"]
 )
-def test_an_invalid_key_is_reported(shared: Cluster, key: str, reason: str) -> None:
+def test_an_invalid_key_is_reported(shared: CloudctlCluster, key: str, reason: str) -> None:
     rejected = shared.cloudctl("put", key, "v")
     assert rejected.returncode == 1
     assert reason in rejected.stderr
 
 
-def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster, role: str) -> None:
+def test_writes_with_a_failed_condition_exit_with_4(shared: CloudctlCluster, role: str) -> None:
     server, key = shared.server_of(role), f"once/{role}"
     revision = shared.document("put", key, "1", "--if-absent", server=server)["revision"]
     assert shared.cloudctl("put", key, "2", "--if-absent", server=server).returncode == 4
@@ -102,7 +102,7 @@ def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster, role: str) 
     assert "the key is at revision" in late.stderr
 
 
-def test_list_options_work_through_a_follower(shared: Cluster) -> None:
+def test_list_options_work_through_a_follower(shared: CloudctlCluster) -> None:
     for key in ("list/a", "list/b", "list/ключ"):
         assert shared.cloudctl("put", key, "v").returncode == 0
     listed = shared.cloudctl("list", "list/", server=shared.server(shared.followers()[0]))
@@ -113,7 +113,7 @@ def test_list_options_work_through_a_follower(shared: Cluster) -> None:
 
 
 @pytest.mark.thorough
-def test_bench_measures_and_deletes_its_keys(shared: Cluster) -> None:
+def test_bench_measures_and_deletes_its_keys(shared: CloudctlCluster) -> None:
     small = ("--duration", "0.5", "--keys", "20", "--connections", "4")
     result = shared.document("bench", "mixed", *small, "-s", shared.server(shared.followers()[0]))
     assert (result["errors"], result["keys_left"]) == (0, 0)
@@ -121,14 +121,14 @@ def test_bench_measures_and_deletes_its_keys(shared: Cluster) -> None:
     assert shared.cloudctl("list", "bench/").stdout == ""
 
 
-def running(cluster: Cluster, *arguments: str, **options: Any) -> subprocess.Popen[bytes]:
+def running(cluster: CloudctlCluster, *arguments: str, **options: Any) -> subprocess.Popen[bytes]:
     settings = environment(MINICLOUD_SERVER=cluster.servers, TERM="xterm", COLUMNS="120")
     return subprocess.Popen([*PYTHON_M_CLOUDCTL, *arguments], cwd=cluster.folder, env=settings, **options)
 
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
-def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: Cluster) -> None:
+def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: CloudctlCluster) -> None:
     process = running(shared, "bench", "put", "--duration", "60", "--keys", "10", stdout=subprocess.PIPE)
     deadline = time.monotonic() + START_LIMIT_S
     while shared.cloudctl("list", "bench/").stdout.count("\n") < 10:
@@ -142,7 +142,7 @@ def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: Clu
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
-def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
+def test_status_watch_runs_until_ctrl_c(shared: CloudctlCluster) -> None:
     import pty
 
     ours, theirs = pty.openpty()
@@ -159,7 +159,7 @@ def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
     assert b"Traceback" not in shown
 
 
-def test_transfer_changes_the_leader(shared: Cluster, role: str) -> None:
+def test_transfer_changes_the_leader(shared: CloudctlCluster, role: str) -> None:
     target = shared.followers()[1]
     moved = shared.cloudctl("transfer", target, server=shared.server_of(role))
     assert (moved.returncode, moved.stdout) == (0, f"{target}: leads now\n")
@@ -169,7 +169,7 @@ def test_transfer_changes_the_leader(shared: Cluster, role: str) -> None:
 
 
 @pytest.mark.thorough
-def test_a_node_can_be_added_and_removed(shared: Cluster, role: str) -> None:
+def test_a_node_can_be_added_and_removed(shared: CloudctlCluster, role: str) -> None:
     name = {"follower": "node4", "leader": "node5"}[role]
     server = shared.server_of(role)
     fourth = shared.add(name)
@@ -188,7 +188,7 @@ def test_a_node_can_be_added_and_removed(shared: Cluster, role: str) -> None:
 
 @pytest.mark.thorough
 def test_writes_through_a_follower_need_the_token(tmp_path: Path) -> None:
-    with cluster_in(tmp_path, Cluster, auth_token="secret") as cluster:
+    with cluster_in(tmp_path, CloudctlCluster, auth_token="secret") as cluster:
         follower = cluster.server(cluster.followers()[0])
         rejected = cluster.cloudctl("put", "k", "v", server=follower)
         assert rejected.returncode == 1
@@ -198,7 +198,7 @@ def test_writes_through_a_follower_need_the_token(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_writes_continue_after_the_leader_was_killed(cluster: Cluster) -> None:
+def test_writes_continue_after_the_leader_was_killed(cluster: CloudctlCluster) -> None:
     killed = cluster.leader()
     revision = run_example(cluster)
     cluster.kill(killed)
@@ -214,7 +214,7 @@ def test_writes_continue_after_the_leader_was_killed(cluster: Cluster) -> None:
 
 
 @pytest.mark.thorough
-def test_without_a_quorum_only_stale_reads_succeed(cluster: Cluster) -> None:
+def test_without_a_quorum_only_stale_reads_succeed(cluster: CloudctlCluster) -> None:
     assert cluster.cloudctl("put", "k", "v").returncode == 0
     survivor, *others = cluster.followers()[0], cluster.followers()[1], cluster.leader()
     server = cluster.server(survivor)
@@ -229,7 +229,7 @@ def test_without_a_quorum_only_stale_reads_succeed(cluster: Cluster) -> None:
 
 @pytest.mark.thorough
 def test_members_with_unreachable_addresses_are_found_through_the_configured_servers(tmp_path: Path) -> None:
-    with closing(Cluster(tmp_path)) as cluster:
+    with closing(CloudctlCluster(tmp_path)) as cluster:
         cluster.copy_shipped_configs(advertise_addr=lambda name: f"{name}.invalid:9001")
         cluster.start(*NAMES)
         cluster.wait_voters(*NAMES)

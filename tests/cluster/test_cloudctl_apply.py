@@ -6,18 +6,18 @@ from pathlib import Path
 import pytest
 
 from minicloud import Client
-from tests.support.cloudctl_cluster import Cluster
+from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import cluster_in
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster_in(tmp_path_factory.mktemp("nodes"), Cluster) as cluster:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudctlCluster]:
+    with cluster_in(tmp_path_factory.mktemp("nodes"), CloudctlCluster) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def kv(cluster: Cluster) -> Iterator[Client]:
+def kv(cluster: CloudctlCluster) -> Iterator[Client]:
     with Client(cluster.server_of("leader")) as kv:
         kv.delete_prefix("app")
         for key in ("app/SAME", "app/CHANGED", "app/GONE", "apple"):
@@ -27,7 +27,7 @@ def kv(cluster: Cluster) -> Iterator[Client]:
 
 
 @pytest.fixture
-def cloudctl(cluster: Cluster):
+def cloudctl(cluster: CloudctlCluster):
     server = cluster.server_of("follower")
     return lambda *arguments: cluster.cloudctl(*map(str, arguments), server=server)
 

@@ -11,20 +11,20 @@ from typing import Any
 import pytest
 
 from minicloud.cli.commands.lock import LOCK_DELAY_S
-from tests.support.cloudctl_cluster import Cluster
+from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import cluster_in
 from tests.support.person import CTRL_C, Person
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment, send_signal
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster_in(tmp_path_factory.mktemp("nodes"), Cluster) as cluster:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudctlCluster]:
+    with cluster_in(tmp_path_factory.mktemp("nodes"), CloudctlCluster) as cluster:
         yield cluster
 
 
 @pytest.fixture(params=["follower", "leader"])
-def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
+def server(request: pytest.FixtureRequest, cluster: CloudctlCluster) -> str:
     """A server. The keys below ``test/`` are deleted first."""
     server = cluster.server_of(request.param)
     assert cluster.cloudctl("delete", "--prefix", "test/", server=server).returncode == 0
@@ -32,7 +32,7 @@ def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
 
 
 @pytest.fixture
-def cloudctl(cluster: Cluster, server: str) -> Any:
+def cloudctl(cluster: CloudctlCluster, server: str) -> Any:
     """Run a command, and return what it writes to stdout."""
 
     def run(*arguments: str, status: int = 0) -> str:
@@ -43,10 +43,10 @@ def cloudctl(cluster: Cluster, server: str) -> Any:
     return run
 
 
-class Running:
+class RunningCommand:
     """A command that runs until it is told to end."""
 
-    def __init__(self, cluster: Cluster, server: str, *arguments: str) -> None:
+    def __init__(self, cluster: CloudctlCluster, server: str, *arguments: str) -> None:
         self._process = subprocess.Popen(
             [*PYTHON_M_CLOUDCTL, *arguments],
             cwd=cluster.folder,
@@ -57,7 +57,7 @@ class Running:
             text=True,
         )
 
-    def __enter__(self) -> "Running":
+    def __enter__(self) -> "RunningCommand":
         return self
 
     def __exit__(self, *reason: object) -> None:
@@ -98,20 +98,20 @@ def test_put_with_a_ttl_stores_a_key_that_expires(cloudctl: Any) -> None:
 
 
 def test_put_reads_the_value_from_a_file_or_from_stdin(
-    cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
+    cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
     file = tmp_path / "value"
     file.write_bytes(b"from a file\n")
     cloudctl("put", "test/file", f"@{file}")
-    with Running(cluster, server, "put", "test/stdin", "-") as put:
+    with RunningCommand(cluster, server, "put", "test/stdin", "-") as put:
         put.close_stdin(after="from stdin\n")
         assert put.wait() == 0
     assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin\n"]
 
 
 @pytest.mark.thorough
-def test_shell_runs_each_line_as_a_command(cluster: Cluster, server: str) -> None:
-    with Running(cluster, server, "shell") as shell:
+def test_shell_runs_each_line_as_a_command(cluster: CloudctlCluster, server: str) -> None:
+    with RunningCommand(cluster, server, "shell") as shell:
         shell.close_stdin(after="put test/k 'a value'\nget test/k\n")
         assert shell.line().startswith("test/k: created, revision ")
         assert (shell.rest(), shell.wait()) == ("a value", 0)
@@ -162,7 +162,7 @@ def test_an_export_can_be_imported(cloudctl: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_a_backup_can_be_restored(cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path) -> None:
+def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path) -> None:
     """It is larger than what the sockets and the buffers on the way to the leader can hold."""
     keys = [json.dumps({"key": f"test/{number}", "value": "x" * 1_000_000}) for number in range(30)]
     (tmp_path / "keys.ndjson").write_text("\n".join(keys))
@@ -177,9 +177,9 @@ def test_a_backup_can_be_restored(cluster: Cluster, server: str, cloudctl: Any, 
 
 
 @pytest.mark.thorough
-def test_watch_shows_each_change_until_ctrl_c(cluster: Cluster, server: str, cloudctl: Any) -> None:
+def test_watch_shows_each_change_until_ctrl_c(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
-    with Running(cluster, server, "watch", "test/", "--initial") as watch:
+    with RunningCommand(cluster, server, "watch", "test/", "--initial") as watch:
         assert watch.line() == "put\ttest/a\t1"
         cloudctl("put", "test/a", "2\t3")
         cloudctl("put", "other", "2")
@@ -190,12 +190,12 @@ def test_watch_shows_each_change_until_ctrl_c(cluster: Cluster, server: str, clo
 
 @pytest.mark.thorough
 def test_watch_with_initial_continues_after_a_restore(
-    cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
+    cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
     backup = str(tmp_path / "backup.ndjson")
     cloudctl("backup", backup)
     cloudctl("put", "test/a", "1")
-    with Running(cluster, server, "watch", "test/", "--initial", "-o", "json") as watch:
+    with RunningCommand(cluster, server, "watch", "test/", "--initial", "-o", "json") as watch:
         assert json.loads(watch.line())["event"] == "put"
         cloudctl("restore", "--yes", backup)
         deleted = json.loads(watch.line())
@@ -211,10 +211,10 @@ SHOW = "import os, sys; print(os.environ['CLOUDCTL_EVENT'], os.environ['CLOUDCTL
 
 
 @pytest.mark.thorough
-def test_watch_runs_a_program_for_each_change(cluster: Cluster, server: str, cloudctl: Any) -> None:
+def test_watch_runs_a_program_for_each_change(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     program = (sys.executable, "-c", f"{SHOW}; sys.exit(3)")
-    with Running(cluster, server, "watch", "test/", "--initial", "--", *program) as watch:
+    with RunningCommand(cluster, server, "watch", "test/", "--initial", "--", *program) as watch:
         assert watch.line() == "put test/a 1"
         assert watch.line().endswith("exited with status 3 after this change: put test/a")
         cloudctl("delete", "test/a")
@@ -230,21 +230,23 @@ def program(text: str) -> tuple[str, ...]:
 
 
 @pytest.mark.thorough
-def test_only_one_program_runs_under_a_lock(cluster: Cluster, server: str, cloudctl: Any) -> None:
-    with Running(cluster, server, "lock", "test/lock", *program(WAIT)) as first:
+def test_only_one_program_runs_under_a_lock(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
+    with RunningCommand(cluster, server, "lock", "test/lock", *program(WAIT)) as first:
         assert first.line() == "runs"
         cloudctl("lock", "test/lock", "--wait", "0s", *program("print('never')"), status=4)
-        with Running(cluster, server, "lock", "test/lock", *program("print('next'); sys.exit(7)")) as second:
+        with RunningCommand(cluster, server, "lock", "test/lock", *program("print('next'); sys.exit(7)")) as second:
             assert second.line() == "Waiting for test/lock: another client holds it."
             assert first.end(signal.SIGTERM) == 130
             assert (second.line(), second.wait()) == ("next", 7)
 
 
 @pytest.mark.thorough
-def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(cluster: Cluster, server: str, cloudctl: Any) -> None:
+def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(
+    cluster: CloudctlCluster, server: str, cloudctl: Any
+) -> None:
     once = ("--ttl", "5s", "--at-least", "1h")
     assert cloudctl("lock", "test/ended", *once, *program("print('runs')")) == "runs\n"
-    with Running(cluster, server, "lock", "test/killed", *once, *program(WAIT)) as lock:
+    with RunningCommand(cluster, server, "lock", "test/killed", *once, *program(WAIT)) as lock:
         assert lock.line() == "runs"
         lock.kill()
     for name, most_s in (("test/ended", 3600), ("test/killed", 3600 + LOCK_DELAY_S)):
@@ -254,10 +256,10 @@ def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(cluster: Clust
 
 @pytest.mark.thorough
 def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
-    cluster: Cluster, server: str, cloudctl: Any
+    cluster: CloudctlCluster, server: str, cloudctl: Any
 ) -> None:
     with_child = f"subprocess.run([sys.executable, '-c', {f'import sys; {WAIT}'!r}])"
-    with Running(cluster, server, "lock", "test/lock", "--ttl", "1s", *program(with_child)) as lock:
+    with RunningCommand(cluster, server, "lock", "test/lock", "--ttl", "1s", *program(with_child)) as lock:
         assert lock.line() == "runs"
         cloudctl("delete", "test/lock")
         assert lock.rest() == "cloudctl: The lock was lost; the command was ended.\n", (
@@ -268,9 +270,11 @@ def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGHUP")
-def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(cluster: Cluster, server: str, cloudctl: Any) -> None:
+def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(
+    cluster: CloudctlCluster, server: str, cloudctl: Any
+) -> None:
     """Otherwise, it would go on, and another machine would soon get the lock."""
-    with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(WAIT)) as lock:
+    with RunningCommand(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(WAIT)) as lock:
         assert lock.line() == "runs"
         assert lock.end(signal.SIGHUP) == 130
         assert "Interrupted" in lock.rest(), "the output ends only when the program has ended"
@@ -278,9 +282,9 @@ def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(cluster: Clust
 
 
 @pytest.mark.thorough
-def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -> None:
+def test_a_program_ends_when_cloudctl_is_killed(cluster: CloudctlCluster, server: str) -> None:
     late = "import time; print('runs', flush=True); time.sleep(30); print('without the lock')"
-    with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(late)) as lock:
+    with RunningCommand(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(late)) as lock:
         assert lock.line() == "runs"
         lock.kill()
         assert lock.rest() == ""
@@ -289,21 +293,21 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
 def test_the_lock_is_released_if_its_program_cannot_be_started(
-    cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
+    cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
     script = tmp_path / "script"
     script.write_text("#!/no/such/interpreter\n")
     script.chmod(0o700)
-    with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", "--", str(script)) as lock:
+    with RunningCommand(cluster, server, "lock", "test/lock", "--ttl", "1h", "--", str(script)) as lock:
         assert f"cannot start '{script}': No such file or directory" in lock.rest()
         assert lock.wait() == 1
     assert cloudctl("list", "test/") == ""
 
 
 @pytest.mark.thorough
-def test_what_a_program_leaves_in_the_background_goes_on(cluster: Cluster, server: str) -> None:
+def test_what_a_program_leaves_in_the_background_goes_on(cluster: CloudctlCluster, server: str) -> None:
     in_background = f"subprocess.Popen([sys.executable, '-c', {'import sys; sys.stdin.read(); print(1)'!r}])"
-    with Running(cluster, server, "lock", "test/lock", *program(in_background)) as lock:
+    with RunningCommand(cluster, server, "lock", "test/lock", *program(in_background)) as lock:
         assert lock.wait() == 0
         lock.close_stdin()
         assert lock.rest() == "1\n"

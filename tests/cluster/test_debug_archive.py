@@ -12,7 +12,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.support.cloudctl_cluster import Cluster
+from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import TIMEOUT_S, Node, cluster_in, wait_for
 
 pytestmark = pytest.mark.thorough
@@ -68,7 +68,7 @@ def plant(node: Node) -> None:
             wrong_port.recv(1)  # waits until the node has rejected it
 
 
-def collect(cluster: Cluster, name: str, token: str, *secrets: str) -> dict[str, str]:
+def collect(cluster: CloudctlCluster, name: str, token: str, *secrets: str) -> dict[str, str]:
     """Return the files of a new archive, after checking that nothing planted is in it."""
     done = cluster.cloudctl("debug", name, AUTH_TOKEN=token)
     assert done.returncode == 0, done.stderr
@@ -84,7 +84,7 @@ def test_nothing_that_was_planted_is_in_the_archive(tmp_path: Path) -> None:
     tokens = tmp_path / f"{MARK}-tokens"
     tokens.write_text(f"{TOKEN}\n{MARK}-second\n", encoding="utf-8")
     keys = {"auth_token_file": str(tokens), "cluster_secret": [f"{MARK} one", f"{MARK} two"], "snapshot_entries": 5}
-    with cluster_in(tmp_path, Cluster, **keys) as cluster:
+    with cluster_in(tmp_path, CloudctlCluster, **keys) as cluster:
         for node in cluster.up:
             plant(node)
         created = cluster.cloudctl("-o", "json", "token", "create", MARK, "--prefix", f"{MARK}/", AUTH_TOKEN=TOKEN)

@@ -62,7 +62,7 @@ Each connects to the test, answers it, and ends when the test says so. All but t
 
 
 @frozen
-class Process:
+class JobProcess:
     """A process of the job. Its connection ends with it."""
 
     _connection: socket.socket
@@ -89,8 +89,8 @@ class Locked:
     """A cloudctl that holds the lock, and its job."""
 
     cloudctl: Any
-    first: Process
-    descendants: list[Process]
+    first: JobProcess
+    descendants: list[JobProcess]
 
 
 @pytest.fixture(scope="module")
@@ -116,7 +116,7 @@ def locked(node: Node, folder: Path, *options: str, wrapper: tuple[str, ...] = (
         for _ in range(4):
             connection = stack.enter_context(listener.accept()[0])
             connection.settimeout(START_LIMIT_S)
-            by_role[connection.recv(1)] = Process(connection)
+            by_role[connection.recv(1)] = JobProcess(connection)
         yield Locked(cloudctl, first=by_role.pop(b"f"), descendants=list(by_role.values()))
 
 

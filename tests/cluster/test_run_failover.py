@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from minicloud import Client
-from tests.support.cloudctl_cluster import Cluster
+from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import cluster_in
 from tests.support.services import service_in
 
@@ -42,7 +42,7 @@ def state(number: object) -> dict[str, str]:
 def test_every_process_has_one_state_and_the_last_process_has_the_last(tmp_path: Path) -> None:
     admin_token = "t" * 32
     with ExitStack() as stack:
-        cluster = stack.enter_context(cluster_in(tmp_path, Cluster, auth_token=admin_token, auth_reads=True))
+        cluster = stack.enter_context(cluster_in(tmp_path, CloudctlCluster, auth_token=admin_token, auth_reads=True))
         kv = stack.enter_context(Client(cluster.servers, token=admin_token, timeout_s=60))
         kv.remove_history_rule("")
         token = kv.create_token("shop", read_only=True, prefixes=["shared/", "shop/"]).secret

@@ -18,7 +18,7 @@ from tests.support.processes import CLOUDCTL, NODE, begin, run
 pytestmark = pytest.mark.thorough
 
 
-class Operator:
+class RecoveryOperator:
     """Has the folder ``prod``. A machine is a copy of a node's folder."""
 
     def __init__(self, folder: Path) -> None:
@@ -86,7 +86,7 @@ def test_applications_go_on_untouched_and_old_nodes_do_not_disturb_the_new_clust
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     port = free_range()
-    operator = Operator(tmp_path)
+    operator = RecoveryOperator(tmp_path)
     operator.cloudctl(
         "init", "prod", *(f"--node={name}=127.0.0.1:{port + number}" for number, name in enumerate(NAMES))
     )

@@ -15,7 +15,7 @@ SILENCE_S = 10.0
 """After this time without a heartbeat, the client uses another node."""
 
 
-class Watcher(threading.Thread):
+class ResumingWatcher(threading.Thread):
     """Watches all keys from the beginning. Whenever its connection breaks, it resumes on the next node."""
 
     def __init__(self, ports: Sequence[int]) -> None:
@@ -70,7 +70,7 @@ def test_a_watcher_sees_every_write_once_and_in_order_although_its_nodes_are_kil
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()
         ports = [cluster.members[name].http_port for name in (leader, *cluster.others(leader))]
-        watcher = Watcher(ports)
+        watcher = ResumingWatcher(ports)
         watcher.start()
         with load_on(cluster, "watched") as load:
             for _ in range(3):
@@ -87,6 +87,6 @@ def test_a_watcher_sees_every_write_once_and_in_order_although_its_nodes_are_kil
         revisions = [revision for _, _, revision in seen]
         assert revisions == sorted(set(revisions))
         assert {each.key for each in written} <= {key for _, key, _ in seen}
-        again = Watcher(ports[1:])
+        again = ResumingWatcher(ports[1:])
         again.start()
         assert again.finish(newest) == seen

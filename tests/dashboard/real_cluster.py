@@ -31,7 +31,7 @@ async def open_dashboard(browser: Browser, cluster: Cluster, name: str, width: i
 
 
 @define
-class Traffic:
+class WavyLoad:
     """Sends requests to one node. The pauses between them change, and so the plots have waves."""
 
     port: int
@@ -69,7 +69,7 @@ class Traffic:
 @contextmanager
 def traffic(cluster: Cluster, name: str, values: Mapping[str, str]) -> Iterator[None]:
     """Send requests to a node in the background."""
-    requests = Traffic(cluster.members[name].http_port, values)
+    requests = WavyLoad(cluster.members[name].http_port, values)
     thread = threading.Thread(target=requests.run)
     thread.start()
     try:

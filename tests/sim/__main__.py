@@ -22,7 +22,7 @@ from tests.sim.campaign import (
 )
 from tests.sim.faults import FAULTS
 from tests.sim.plan import Plan
-from tests.sim.run import Result, run_plan
+from tests.sim.run import RunResult, run_plan
 from tests.sim.shrink import shrink
 
 FRESH_SEEDS = range(1 << 20, 1 << 40)
@@ -98,7 +98,7 @@ def _shrunk(plan: Plan, violation: str) -> None:
     _print_result(smaller, run_plan(smaller, keeps_timeline=True))
 
 
-def _print_result(plan: Plan, result: Result) -> None:
+def _print_result(plan: Plan, result: RunResult) -> None:
     print("\n".join(result.timeline or ()))
     print(f"\nseed {plan.seed}, {plan.settings}")
     print(f"{len(plan.faults)} faults, {len(plan.requests)} requests, {result.steps:,} steps, {result.trace_hash}")

@@ -111,7 +111,7 @@ class _Connection:
     """Whether the watcher pauses before it takes more changes."""
 
 
-class Watcher:
+class SimulatedWatcher:
     """A client that watches some keys."""
 
     def __init__(self, world: World, keys: WatchedKeys, node: int, random: Random) -> None:
@@ -270,14 +270,14 @@ class Watcher:
         self._disconnect()
 
 
-def begin_watching(world: World, request: Request) -> Watcher:
+def begin_watching(world: World, request: Request) -> SimulatedWatcher:
     """Watch a key, a prefix or all keys, beginning at some node."""
     random = Random(request.amount)
     key = request.key
     keys = random.choice(
         (WatchedKeys(key, is_prefix=False), *(WatchedKeys(key[:size], is_prefix=True) for size in (0, 1, 2)))
     )
-    return Watcher(world, keys, int(request.pick * 1000), random)
+    return SimulatedWatcher(world, keys, int(request.pick * 1000), random)
 
 
 def check_streams(streams: Iterable[Stream], model: Model) -> None:

@@ -11,7 +11,7 @@ from tests.support.document import examples
 from tests.support.processes import CLOUDCTL, run
 
 
-class Cluster(cluster.Cluster):
+class CloudctlCluster(cluster.Cluster):
     """The nodes, and the command line."""
 
     @property
@@ -51,7 +51,7 @@ def example() -> str:
     return next(found.block.text for found in examples("docs/python.md") if found.block.language == "python")
 
 
-def run_example(cluster: Cluster) -> int:
+def run_example(cluster: CloudctlCluster) -> int:
     """Run the example with the ports of this cluster, and return the revision that it prints."""
     done = cluster.run_program(example())
     assert (done.returncode, done.stderr) == (0, "")

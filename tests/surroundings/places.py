@@ -14,7 +14,7 @@ from minicloud import Client
 from minicloud.inputs.client_folder import ClientFolder, read_client_folder
 from tests.shipped.guides.nginx import running_nginx
 from tests.shipped.guides.session import TOKEN
-from tests.support.cloudctl_cluster import Cluster
+from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import NAMES, TIMEOUT_S, Node, cluster_in, nodes_in
 from tests.support.ports import free_ports, free_range
 from tests.support.processes import CLOUDCTL, run
@@ -89,8 +89,8 @@ def _place_of(servers: str, *, running: str) -> Iterator[Place]:
         )
 
 
-def _cluster_in(folder: Path, **settings: object) -> AbstractContextManager[Cluster]:
-    return cluster_in(folder, Cluster, auth_token=TOKEN, auth_reads=True, **settings)
+def _cluster_in(folder: Path, **settings: object) -> AbstractContextManager[CloudctlCluster]:
+    return cluster_in(folder, CloudctlCluster, auth_token=TOKEN, auth_reads=True, **settings)
 
 
 def _write_client_folder(folder: Path, *, server: str, token: str) -> str:
@@ -126,7 +126,7 @@ def hung_server(folder: Path) -> Iterator[Place]:
 
 
 @contextmanager
-def cluster_from_init(folder: Path) -> Iterator[tuple[Cluster, ClientFolder]]:
+def cluster_from_init(folder: Path) -> Iterator[tuple[CloudctlCluster, ClientFolder]]:
     """Yield three running nodes with TLS and tokens, and the administrator's client folder."""
     first_port = free_range()
     ports = {name: first_port + number for number, name in enumerate(NAMES)}

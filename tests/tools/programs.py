@@ -63,7 +63,7 @@ def shell(script: str) -> list[str]:
     return ["sh", "-e", "-c", script]
 
 
-class Running:
+class BackgroundProgram:
     """A program in the background, in a process group of its own."""
 
     def __init__(self, command: Sequence[str], log: Path, variables: dict[str, str], **options: Any) -> None:
@@ -95,7 +95,7 @@ class Running:
                 os.killpg(self.process.pid, signal.SIGKILL)
             self.process.wait()
 
-    def __enter__(self) -> Running:
+    def __enter__(self) -> BackgroundProgram:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -123,6 +123,6 @@ def real_consul(folder: Path) -> Iterator[int]:
             b"serfHealth" in ask_once(http, "GET", "/v1/health/state/passing", headers={"X-Consul-Token": TOKEN}).body
         )
 
-    with Running(["consul", "agent", "-dev", "-config-file=consul.json"], folder / "consul.log", {}):
+    with BackgroundProgram(["consul", "agent", "-dev", "-config-file=consul.json"], folder / "consul.log", {}):
         wait_for(has_registered_itself, "Consul is ready", interval_s=0.1)
         yield http

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from tests.support.cluster import wait_for
-from tests.tools.programs import TOKEN, Running, needs, real_consul, run, shell
+from tests.tools.programs import TOKEN, BackgroundProgram, needs, real_consul, run, shell
 from tests.tools.relay import Relay
 from tests.tools.store import ConsulStore, example, snippet
 
@@ -76,7 +76,9 @@ def take_turns(store: ConsulStore, folder: Path, command: str, places: int) -> N
 
     with contextlib.ExitStack() as stack:
         left = {
-            name: stack.enter_context(Running(shell(command), folder / f"{name}.log", store.variables | {"NAME": name}))
+            name: stack.enter_context(
+                BackgroundProgram(shell(command), folder / f"{name}.log", store.variables | {"NAME": name})
+            )
             for name in "abcd"[: places + 2]
         }
         wait_for(lambda: len(store.ask("GET", "session/list").json()) == len(left), "all contend for the lock")
@@ -102,7 +104,7 @@ def test_a_job_keeps_its_lock_if_the_leader_freezes_just_before_a_renewal(store:
     save_script(tmp_path / command.split()[-1], "touch running; until [ -e may-end ]; do sleep 0.1; done; touch done")
     with Relay(store.port) as network:
         variables = store.variables | {"CONSUL_HTTP_ADDR": f"127.0.0.1:{network.port}"}
-        with Running(shell(command), tmp_path / "lock.log", variables) as holder:
+        with BackgroundProgram(shell(command), tmp_path / "lock.log", variables) as holder:
             wait_for((tmp_path / "running").exists, "the job runs")
             store.freeze_leader_before_renewal(network)
             time.sleep(SESSION_LIFE_S)
@@ -121,7 +123,7 @@ def test_a_watch_sees_each_change_under_its_prefix_and_no_other(store: ConsulSto
 
         wait_for(lambda: (tmp_path / "keys.json").exists() and seen() == expected, f"the watch shows {expected}")
 
-    with Running(shell(snippet("consul-watch", store.port)), tmp_path / "watch.log", store.variables):
+    with BackgroundProgram(shell(snippet("consul-watch", store.port)), tmp_path / "watch.log", store.variables):
         steps = [
             ("PUT", "other", b"1", {}),
             ("PUT", "config/a", b"1", {"config/a": b"1"}),

@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 from tests.support.cluster import wait_for
-from tests.tools.programs import COMMAND_LIMIT_S, Running, needs, run
+from tests.tools.programs import COMMAND_LIMIT_S, BackgroundProgram, needs, run
 from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("tofu")
@@ -57,7 +57,7 @@ def test_a_state_grows_beyond_the_largest_value_and_shrinks_again(store: ConsulS
 
 def test_nobody_else_gets_the_state_during_an_apply(store: ConsulStore, tmp_path: Path) -> None:
     ours, theirs = checkouts(store, tmp_path, SLOW_RESOURCE)
-    with Running(["tofu", *APPLY], ours / "apply.log", store.variables) as applying:
+    with BackgroundProgram(["tofu", *APPLY], ours / "apply.log", store.variables) as applying:
         wait_for((ours / "applying").exists, "the apply has begun", COMMAND_LIMIT_S)
         refusal = tofu(store, theirs, "plan", status=1)
         assert "Error acquiring the state lock" in refusal

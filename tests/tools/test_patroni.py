@@ -17,7 +17,7 @@ from attrs import frozen
 
 from tests.support.cluster import wait_for
 from tests.support.ports import free_ports
-from tests.tools.programs import Running, environment, needs
+from tests.tools.programs import BackgroundProgram, environment, needs
 from tests.tools.relay import Relay
 from tests.tools.store import ConsulStore, snippet
 
@@ -37,10 +37,10 @@ PRIMARY, REPLICA = "f", "t"
 
 
 @frozen
-class Server:
+class PatroniServer:
     """Patroni with its PostgreSQL."""
 
-    patroni: Running
+    patroni: BackgroundProgram
     data: Path
     port: int
     network: Relay
@@ -77,7 +77,7 @@ def unprivileged() -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def server(name: str, node_port: int) -> Iterator[Server]:
+def server(name: str, node_port: int) -> Iterator[PatroniServer]:
     # Only its owner can enter pytest's own folder.
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as made, Relay(node_port) as network:
         folder, user = Path(made), unprivileged()
@@ -102,8 +102,8 @@ def server(name: str, node_port: int) -> Iterator[Server]:
         config = folder / "patroni.yml"
         config.write_text(snippet("patroni", network.port) + yaml.safe_dump(rest), encoding="utf-8")
         config.chmod(0o644)
-        with Running([shutil.which("patroni"), str(config)], folder / f"{name}.log", {}, **user) as patroni:
-            started = Server(patroni, folder / "data", port, network)
+        with BackgroundProgram([shutil.which("patroni"), str(config)], folder / f"{name}.log", {}, **user) as patroni:
+            started = PatroniServer(patroni, folder / "data", port, network)
             try:
                 yield started
             finally:
@@ -111,9 +111,9 @@ def server(name: str, node_port: int) -> Iterator[Server]:
 
 
 @frozen
-class Pair:
-    first: Server
-    second: Server
+class PatroniPair:
+    first: PatroniServer
+    second: PatroniServer
 
     def wait_until(self, holds: Callable[[], object], what: str) -> None:
         """Wait until something holds. Meanwhile, there must never be two primaries."""
@@ -125,25 +125,25 @@ class Pair:
 
         wait_for(look, what, STEP_LIMIT_S, LOOK_INTERVAL_S)
 
-    def write(self, primary: Server, note: str) -> None:
+    def write(self, primary: PatroniServer, note: str) -> None:
         self.wait_until(lambda: primary.role == PRIMARY, f"the primary for the note {note!r} is promoted")
         assert primary.sql(f"INSERT INTO notes (note) VALUES ('{note}')") is not None
 
 
 @pytest.fixture
-def pair(store: ConsulStore) -> Iterator[Pair]:
+def pair(store: ConsulStore) -> Iterator[PatroniPair]:
     """A primary and its replica, each on its own node, with one note."""
     with server("first", store.ports[0]) as first:
         wait_for(lambda: b"first" in store.ask("GET", "kv/service/shop/leader?raw").body, "a leader", STEP_LIMIT_S, 0.2)
         with server("second", store.ports[1]) as second:
-            both = Pair(first, second)
+            both = PatroniPair(first, second)
             both.wait_until(lambda: first.sql("CREATE TABLE notes (id serial, note text)") is not None, "a table")
             both.write(first, "one")
             both.wait_until(lambda: second.notes == "one", "the replica has the note")
             yield both
 
 
-def test_the_replica_is_promoted_when_the_primary_dies(store: ConsulStore, pair: Pair) -> None:
+def test_the_replica_is_promoted_when_the_primary_dies(store: ConsulStore, pair: PatroniPair) -> None:
     assert pair.second.role == REPLICA
     pair.first.kill()
     pair.write(pair.second, "two")
@@ -152,7 +152,7 @@ def test_the_replica_is_promoted_when_the_primary_dies(store: ConsulStore, pair:
     assert list(store.entries("service/shop/members/")) == ["service/shop/members/second"]
 
 
-def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: ConsulStore, pair: Pair) -> None:
+def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: ConsulStore, pair: PatroniPair) -> None:
     store.freeze_leader_before_renewal(pair.first.network)
     until = time.monotonic() + TIMES["ttl"] + TIMES["loop_wait"]
     pair.wait_until(lambda: time.monotonic() > until, "the session would have ended without its renewals")
@@ -160,7 +160,9 @@ def test_the_primary_stays_if_the_leader_freezes_just_before_a_renewal(store: Co
     assert "demot" not in pair.first.patroni.log
 
 
-def test_there_are_fail_overs_but_never_two_primaries_while_leaders_are_killed(store: ConsulStore, pair: Pair) -> None:
+def test_there_are_fail_overs_but_never_two_primaries_while_leaders_are_killed(
+    store: ConsulStore, pair: PatroniPair
+) -> None:
     first, second = pair.first, pair.second
     with store.losing_leaders() as killed:
         pair.wait_until(lambda: len(killed) >= 3, "a session would have ended without its renewals")

@@ -11,7 +11,7 @@ import yaml
 
 from tests.support.cluster import TIMEOUT_S, wait_for
 from tests.support.ports import free_ports
-from tests.tools.programs import Running, needs, run, shell
+from tests.tools.programs import BackgroundProgram, needs, run, shell
 from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("traefik", "consul")
@@ -54,7 +54,7 @@ def test_a_route_is_added_changed_and_deleted_while_traefik_runs(store: ConsulSt
     with (
         application(b"old shop") as old,
         application(b"new shop") as new,
-        Running(["traefik", "--configfile=traefik.yml"], tmp_path / "traefik.log", {}),
+        BackgroundProgram(["traefik", "--configfile=traefik.yml"], tmp_path / "traefik.log", {}),
     ):
         wait_for(lambda: shop().startswith(b"404"), "Traefik runs without the route")
         run(shell(snippet("traefik-route", store.port).replace("127.0.0.1:8080", old)), tmp_path, store.variables)

@@ -12,7 +12,7 @@ from attrs import define
 from tests.support.cluster import wait_for
 from tests.support.plain_http import Response, ask_once
 from tests.support.ports import free_ports
-from tests.tools.programs import Running, needs
+from tests.tools.programs import BackgroundProgram, needs
 from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("vault")
@@ -37,7 +37,7 @@ UNINITIALISED, ACTIVE, STANDBY = 501, 200, 429
 
 @define
 class Vault:
-    running: Running
+    running: BackgroundProgram
     port: int
     token: str = ""
 
@@ -65,7 +65,7 @@ def vaults(store: ConsulStore, tmp_path: Path) -> Iterator[list[Vault]]:
             ports = free_ports(2)
             config = tmp_path / f"{name}.hcl"
             config.write_text(snippet("vault", node_port) + REST_OF_CONFIG.format(*ports), encoding="utf-8")
-            running = Running(["vault", "server", f"-config={config}"], tmp_path / f"{name}.log", {})
+            running = BackgroundProgram(["vault", "server", f"-config={config}"], tmp_path / f"{name}.log", {})
             both.append(Vault(stack.enter_context(running), ports[0]))
         for vault in both:
             vault.wait_until(UNINITIALISED)

@@ -30,11 +30,11 @@ HOST = "kv.cluster.test"
 
 
 @frozen
-class Authority:
+class HandMadeAuthority:
     """A CA. Like many that are made by hand, it lacks what ``VERIFY_X509_STRICT`` demands."""
 
     common_name: str
-    issuer: Authority | None = None
+    issuer: HandMadeAuthority | None = None
     """None if it has signed itself."""
     key: str = "P-256"
     since: int = 2020
@@ -43,15 +43,15 @@ class Authority:
     extensions: tuple[x509.ExtensionType, ...] = (x509.BasicConstraints(ca=True, path_length=None),)
 
 
-ROOT = Authority("root")
+ROOT = HandMadeAuthority("root")
 
 
 @frozen(kw_only=True)
-class Leaf(Authority):
+class Leaf(HandMadeAuthority):
     """The certificate of a node or a server."""
 
     common_name: str = "a node"
-    issuer: Authority | None = ROOT
+    issuer: HandMadeAuthority | None = ROOT
     names: tuple[str, ...] = (NODE_ID, HOST, "127.0.0.1")
     extensions: tuple[x509.ExtensionType, ...] = ()
     sends_intermediates: bool = True
@@ -64,9 +64,9 @@ class Setup:
     own: Leaf = Leaf()
     other: Leaf | None = Leaf()
     """The certificates of minicloud, and of the other side."""
-    trusted: Sequence[Authority] = (ROOT,)
+    trusted: Sequence[HandMadeAuthority] = (ROOT,)
     """What minicloud's CA file has. If this is empty, there is no such file."""
-    system: Authority | None = None
+    system: HandMadeAuthority | None = None
     """The system's CA."""
     system_variable: str = "SSL_CERT_FILE"
     saved: Callable[[bytes], bytes] = bytes
@@ -113,13 +113,13 @@ def write_files(folder: Path, setup: Setup) -> Files:
     )
 
 
-def pem_of(*subjects: Authority) -> bytes:
+def pem_of(*subjects: HandMadeAuthority) -> bytes:
     """Return certificates in PEM."""
     return b"".join(_certificate_of(each).public_bytes(Encoding.PEM) for each in subjects)
 
 
-def _chain_of(leaf: Leaf) -> list[Authority]:
-    chain: list[Authority] = [leaf]
+def _chain_of(leaf: Leaf) -> list[HandMadeAuthority]:
+    chain: list[HandMadeAuthority] = [leaf]
     signer = leaf.issuer
     while leaf.sends_intermediates and signer is not None and signer.issuer is not None:
         chain.append(signer)
@@ -128,12 +128,12 @@ def _chain_of(leaf: Leaf) -> list[Authority]:
 
 
 @cache
-def _key_of(subject: Authority) -> Any:
+def _key_of(subject: HandMadeAuthority) -> Any:
     return _KEYS[subject.key]()
 
 
 @cache
-def _certificate_of(subject: Authority) -> x509.Certificate:
+def _certificate_of(subject: HandMadeAuthority) -> x509.Certificate:
     issuer = subject.issuer or subject
     builder = x509.CertificateBuilder(
         issuer_name=x509.Name.from_rfc4514_string(f"CN={issuer.common_name}"),

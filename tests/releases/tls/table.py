@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
-from tests.releases.tls.setups import HOST, NODE_ID, ROOT, Authority, Leaf, Setup
+from tests.releases.tls.setups import HOST, NODE_ID, ROOT, HandMadeAuthority, Leaf, Setup
 
 ROLES_OF_0_6 = ("https", "acceptor", "dialler", "forwarding", "cloudctl")
 """``cloudctl`` also stands for ``TwistedClient``. In 0.6, the other clients had Python's defaults."""
@@ -72,7 +72,7 @@ def on_both_sides(leaf: Leaf, **fields: object) -> Setup:
     return Setup(own=leaf, other=leaf, **fields)
 
 
-def signed_by(root: Authority) -> Setup:
+def signed_by(root: HandMadeAuthority) -> Setup:
     return Setup(other=Leaf(issuer=root), trusted=[root])
 
 
@@ -109,20 +109,20 @@ def with_crlf(pem: bytes) -> bytes:
     return pem.replace(b"\n", b"\r\n")
 
 
-STRANGER = Authority("stranger")
-INTERMEDIATE = Authority("intermediate", ROOT)
+STRANGER = HandMadeAuthority("stranger")
+INTERMEDIATE = HandMadeAuthority("intermediate", ROOT)
 SELF_SIGNED = Leaf(issuer=None)
 CHAINED = Leaf(issuer=INTERMEDIATE)
-SIBLING = Authority("sibling", ROOT)
-EXPIRED_INTERMEDIATE = Authority("old", ROOT, until=2023)
-LAST_CA = Authority("last", ROOT, extensions=(x509.BasicConstraints(ca=True, path_length=0),))
+SIBLING = HandMadeAuthority("sibling", ROOT)
+EXPIRED_INTERMEDIATE = HandMadeAuthority("old", ROOT, until=2023)
+LAST_CA = HandMadeAuthority("last", ROOT, extensions=(x509.BasicConstraints(ca=True, path_length=0),))
 ONLY_ELSEWHERE = x509.NameConstraints([x509.DNSName("elsewhere.test")], None)
 ONLY_SIGNS_LISTS = x509.KeyUsage(False, False, False, False, False, False, True, False, False)
 
 AUTHORITIES = {
     "all in order": Row(Setup(), YES),
     "another CA": untrusted(shown(issuer=STRANGER)),
-    "another CA with the same name": untrusted(shown(issuer=Authority("root", since=2019))),
+    "another CA with the same name": untrusted(shown(issuer=HandMadeAuthority("root", since=2019))),
     "the second CA of the file": trusted(Setup(trusted=[STRANGER, ROOT])),
     "a CA twice in the file": trusted(Setup(trusted=[ROOT, ROOT])),
     "self-signed": untrusted(Setup(other=SELF_SIGNED)),
@@ -137,7 +137,7 @@ AUTHORITIES = {
 
 CHAINS = {
     "an intermediate": Row(on_both_sides(CHAINED), YES),
-    "two intermediates": Row(on_both_sides(Leaf(issuer=Authority("second", INTERMEDIATE))), YES),
+    "two intermediates": Row(on_both_sides(Leaf(issuer=HandMadeAuthority("second", INTERMEDIATE))), YES),
     "a missing intermediate": untrusted(shown(issuer=INTERMEDIATE, sends_intermediates=False)),
     "the intermediate in the CA file": trusted(
         Setup(other=Leaf(issuer=INTERMEDIATE, sends_intermediates=False), trusted=[ROOT, INTERMEDIATE])
@@ -159,8 +159,10 @@ CHAINS = {
         Setup(other=Leaf(issuer=Leaf(common_name="no CA")), trusted=[Leaf(common_name="no CA")]), peers=NO, clients=NO
     ),
     "signed by a leaf": Row(shown(issuer=Leaf(common_name="no CA")), peers=NO, clients=UNTRUSTED),
-    "a path that is too long": untrusted(shown(issuer=Authority("beyond", LAST_CA))),
-    "outside the CA's names": untrusted(signed_by(Authority("bound", extensions=(*ROOT.extensions, ONLY_ELSEWHERE)))),
+    "a path that is too long": untrusted(shown(issuer=HandMadeAuthority("beyond", LAST_CA))),
+    "outside the CA's names": untrusted(
+        signed_by(HandMadeAuthority("bound", extensions=(*ROOT.extensions, ONLY_ELSEWHERE)))
+    ),
 }
 
 NAMES = {
@@ -199,7 +201,7 @@ DATES = {
     "expired": out_of_date(shown(until=2021), ": its TLS certificate has expired on 2021-01-01"),
     "not valid yet": out_of_date(shown(since=2099), "is not valid yet, but only from 2099-01-01"),
     "an expired CA": out_of_date(
-        signed_by(Authority("old", until=2022)), "the CA of its TLS certificate has expired on 2022-01-01"
+        signed_by(HandMadeAuthority("old", until=2022)), "the CA of its TLS certificate has expired on 2022-01-01"
     ),
     "an expired intermediate": evolve(
         out_of_date(shown(issuer=EXPIRED_INTERMEDIATE), "the CA of its TLS certificate has expired on 2023-01-01"),
@@ -208,7 +210,7 @@ DATES = {
     "only an expired intermediate in the CA file": Row(
         Setup(other=Leaf(issuer=EXPIRED_INTERMEDIATE), trusted=[EXPIRED_INTERMEDIATE]), peers=NO, clients="has expired"
     ),
-    "an expired CA beside the right one": trusted(Setup(trusted=[Authority("old", until=2022), ROOT])),
+    "an expired CA beside the right one": trusted(Setup(trusted=[HandMadeAuthority("old", until=2022), ROOT])),
 }
 
 USAGES = {
@@ -218,7 +220,9 @@ USAGES = {
     "any usage": Row(with_usages(Usage.ANY_EXTENDED_KEY_USAGE), peers=WRONG_USAGE, clients=UNTRUSTED),
     "a key that may not sign": Row(shown(extensions=(ONLY_SIGNS_LISTS,)), peers=NO, clients=NO),
     "a CA that may not sign": Row(
-        signed_by(Authority("lists", extensions=(*ROOT.extensions, ONLY_SIGNS_LISTS))), peers=NO, clients=UNTRUSTED
+        signed_by(HandMadeAuthority("lists", extensions=(*ROOT.extensions, ONLY_SIGNS_LISTS))),
+        peers=NO,
+        clients=UNTRUSTED,
     ),
 }
 
@@ -228,7 +232,7 @@ KEYS = {
     },
     "keys of secp256k1": Row(on_both_sides(Leaf(key="secp256k1")), NO),
     "a short key": Row(shown(key="RSA-1024"), peers=NO, clients=UNTRUSTED),
-    "a CA with a short key": Row(signed_by(Authority("weak", key="RSA-1024")), peers=NO, clients=UNTRUSTED),
+    "a CA with a short key": Row(signed_by(HandMadeAuthority("weak", key="RSA-1024")), peers=NO, clients=UNTRUSTED),
     "a short key of its own": Row(
         Setup(own=Leaf(key="RSA-1024")), https="cert.pem (ee key too small", peers="cert.pem: expected the certificate"
     ),

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 PORTS = {"node1": 9001, "node2": 9002, "node3": 9003}
 
 
-class Response:
+class ContainerResponse:
     """An HTTP response."""
 
     def __init__(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
@@ -23,26 +23,26 @@ class Response:
         return f"{self.status} {self.body[:300]!r}"
 
 
-def ask(node: str, method: str, path: str, body: bytes | None = None, **headers: str) -> Response:
+def ask(node: str, method: str, path: str, body: bytes | None = None, **headers: str) -> ContainerResponse:
     """Send a request to a node."""
     connection = http.client.HTTPConnection("127.0.0.1", PORTS[node], timeout=15)
     try:
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         response = connection.getresponse()
-        return Response(response.status, dict(response.getheaders()), response.read())
+        return ContainerResponse(response.status, dict(response.getheaders()), response.read())
     finally:
         connection.close()
 
 
-def put(node: str, key: str, value: bytes, query: str = "", **headers: str) -> Response:
+def put(node: str, key: str, value: bytes, query: str = "", **headers: str) -> ContainerResponse:
     return ask(node, "PUT", f"/kv/{key}{query}", value, **headers)
 
 
-def get(node: str, key: str) -> Response:
+def get(node: str, key: str) -> ContainerResponse:
     return ask(node, "GET", f"/kv/{key}")
 
 
-def admin(node: str, path: str, **body: object) -> Response:
+def admin(node: str, path: str, **body: object) -> ContainerResponse:
     return ask(node, "POST", path, json.dumps(body).encode(), Content_Type="application/json")
 
 

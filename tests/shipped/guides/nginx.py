@@ -30,7 +30,7 @@ def program(name: str) -> str:
     return found
 
 
-class Proxy:
+class NginxProxy:
     """nginx with the shipped example, in front of a cluster."""
 
     def __init__(self, port: int) -> None:
@@ -48,7 +48,7 @@ class Proxy:
 
 
 @contextlib.contextmanager
-def nginx_for(folder: Path, node_ports: Sequence[int], location: str = "/") -> Iterator[Proxy]:
+def nginx_for(folder: Path, node_ports: Sequence[int], location: str = "/") -> Iterator[NginxProxy]:
     """Run nginx with the shipped example. Only what the guide names is changed: the addresses and the location."""
     (port,) = free_ports(1)
     example = (CONFIGS / "nginx.conf").read_text(encoding="utf-8")
@@ -58,7 +58,7 @@ def nginx_for(folder: Path, node_ports: Sequence[int], location: str = "/") -> I
         example = example.replace(f"10.0.0.{number}:9001", f"127.0.0.1:{node_port}")
     assert "10.0.0." not in example
     with running_nginx(folder, example, port):
-        yield Proxy(port)
+        yield NginxProxy(port)
 
 
 @contextlib.contextmanager

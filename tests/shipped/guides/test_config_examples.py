@@ -13,7 +13,7 @@ import pytest
 
 from minicloud.cli.reactor_thread import CLEAN_UP_S
 from minicloud.common.durations import parse_seconds
-from tests.shipped.guides.nginx import CONFIGS, HOST, Proxy, nginx_for, program
+from tests.shipped.guides.nginx import CONFIGS, HOST, NginxProxy, nginx_for, program
 from tests.support.cluster import Cluster, cluster_in
 from tests.support.document import blocks, examples
 from tests.support.processes import START_LIMIT_S
@@ -32,14 +32,14 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def proxy(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Proxy]:
+def proxy(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[NginxProxy]:
     with nginx_for(cluster.folder, cluster.ports, getattr(request, "param", "/")) as proxy:
         yield proxy
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("proxy", "path"), [("/", ""), ("/minicloud/", "/minicloud")], indirect=["proxy"])
-def test_keys_dashboard_and_events_work_through_nginx_also_under_a_path(proxy: Proxy, path: str) -> None:
+def test_keys_dashboard_and_events_work_through_nginx_also_under_a_path(proxy: NginxProxy, path: str) -> None:
     for key in ("color", "a//b", "a%2Fb", "a/../b"):
         for _each_node in range(3):
             assert proxy.ask("PUT", f"{path}/kv/{key}", key.encode())[0] == 200
@@ -53,7 +53,7 @@ def test_keys_dashboard_and_events_work_through_nginx_also_under_a_path(proxy: P
 
 
 @pytest.mark.thorough
-def test_reads_and_writes_go_on_through_nginx_if_a_node_is_killed(proxy: Proxy, cluster: Cluster) -> None:
+def test_reads_and_writes_go_on_through_nginx_if_a_node_is_killed(proxy: NginxProxy, cluster: Cluster) -> None:
     assert proxy.ask("PUT", "/kv/color", b"blue")[0] == 200
     cluster.kill(cluster.others(cluster.leader())[0])
     assert [proxy.ask("PUT", "/kv/color", b"red")[0] for _each_node in range(3)] == [200] * 3

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.shipped.guides.nginx import Proxy, nginx_for
+from tests.shipped.guides.nginx import NginxProxy, nginx_for
 from tests.support.cluster import wait_for
 from tests.support.ports import free_ports
 
@@ -71,7 +71,7 @@ def nodes() -> Iterator[list[ScriptedNode]]:
 
 
 @pytest.fixture
-def proxy(tmp_path: Path, nodes: list[ScriptedNode]) -> Iterator[Proxy]:
+def proxy(tmp_path: Path, nodes: list[ScriptedNode]) -> Iterator[NginxProxy]:
     with nginx_for(tmp_path, [node.port for node in nodes]) as proxy:
         yield proxy
 
@@ -82,7 +82,7 @@ def received(nodes: list[ScriptedNode]) -> list[tuple[str, str, bytes]]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("method", ["GET", *WRITES])
-def test_no_request_fails_during_a_rolling_restart(proxy: Proxy, nodes: list[ScriptedNode], method: str) -> None:
+def test_no_request_fails_during_a_rolling_restart(proxy: NginxProxy, nodes: list[ScriptedNode], method: str) -> None:
     body = b"" if method == "GET" else bytes(100_000)
     for node in nodes * 2:
         node.stop()
@@ -93,7 +93,9 @@ def test_no_request_fails_during_a_rolling_restart(proxy: Proxy, nodes: list[Scr
 
 @pytest.mark.parametrize("status", [None, 503])
 @pytest.mark.parametrize("query", ["", "?wait=1m"])
-def test_a_read_is_repeated_on_another_node(proxy: Proxy, nodes: list[ScriptedNode], status: int, query: str) -> None:
+def test_a_read_is_repeated_on_another_node(
+    proxy: NginxProxy, nodes: list[ScriptedNode], status: int, query: str
+) -> None:
     nodes[0].status = status
     assert [proxy.ask("GET", f"/kv/k{query}")[0] for _each_node in nodes] == [200] * 3
     assert nodes[0].requests
@@ -101,7 +103,7 @@ def test_a_read_is_repeated_on_another_node(proxy: Proxy, nodes: list[ScriptedNo
 
 @pytest.mark.parametrize(("status", "expected"), [(None, 502), (503, 503), (504, 504)])
 def test_a_write_that_was_sent_is_never_repeated(
-    proxy: Proxy, nodes: list[ScriptedNode], status: int, expected: int
+    proxy: NginxProxy, nodes: list[ScriptedNode], status: int, expected: int
 ) -> None:
     for node in nodes:
         node.status = status
@@ -110,7 +112,7 @@ def test_a_write_that_was_sent_is_never_repeated(
     assert received(nodes) == sent
 
 
-def test_an_election_leaves_no_outage_behind(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
+def test_an_election_leaves_no_outage_behind(proxy: NginxProxy, nodes: list[ScriptedNode]) -> None:
     for node in nodes:
         node.status = 503
     assert [proxy.ask("GET", "/kv/k") for _each_node in nodes] == [(503, b"from a node")] * 3
@@ -119,14 +121,16 @@ def test_an_election_leaves_no_outage_behind(proxy: Proxy, nodes: list[ScriptedN
     assert [proxy.ask(method, "/kv/k")[0] for method in ("GET", *WRITES)] == [200] * 4
 
 
-def test_without_any_node_every_request_gets_502(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
+def test_without_any_node_every_request_gets_502(proxy: NginxProxy, nodes: list[ScriptedNode]) -> None:
     for node in nodes:
         node.stop()
     assert [proxy.ask(method, "/kv/k")[0] for method in ("GET", *WRITES)] == [502] * 4
 
 
 @pytest.mark.thorough
-def test_only_a_request_that_asks_for_it_waits_long_for_a_frozen_node(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
+def test_only_a_request_that_asks_for_it_waits_long_for_a_frozen_node(
+    proxy: NginxProxy, nodes: list[ScriptedNode]
+) -> None:
     frozen = nodes[0]
     frozen.is_awake.clear()
     with ThreadPoolExecutor(18) as pool:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from minicloud import Client
-from tests.shipped.guides.nginx import Proxy, program, wait_until_it_listens
+from tests.shipped.guides.nginx import NginxProxy, program, wait_until_it_listens
 from tests.support.cluster import nodes_in, wait_for
 from tests.support.document import blocks
 from tests.support.ports import free_ports
@@ -58,7 +58,7 @@ def test_nginx_is_reloaded_once_for_each_good_change(tmp_path: Path) -> None:
 
     def is_served_by(backend: bytes) -> bool:
         try:
-            return Proxy(port).ask("GET", "/") == (200, backend)
+            return NginxProxy(port).ask("GET", "/") == (200, backend)
         except ConnectionError:
             return False
 

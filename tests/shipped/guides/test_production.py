@@ -43,7 +43,7 @@ _COPY = re.compile(r"^(?P<folder>\S+/node\d): copy (?P<files>.+?) to (?P<host>[\
 """A line in which ``init`` says what to copy."""
 
 
-class Operator:
+class ProductionOperator:
     """Does what the guide and ``init`` say. A machine is a folder that is named after its address."""
 
     def __init__(self, terminal: Terminal) -> None:
@@ -138,7 +138,7 @@ def command_in(crontab: str) -> str:
     return crontab.partition("/opt/minicloud/bin/")[2].replace("\\%", "%")
 
 
-def start_last_release_and_upgrade(operator: Operator) -> None:
+def start_last_release_and_upgrade(operator: ProductionOperator) -> None:
     release = list(RELEASES)[-1]
     try:
         unpack(release, operator.terminal.folder / "last-release")
@@ -154,7 +154,7 @@ def start_last_release_and_upgrade(operator: Operator) -> None:
     operator.applications.check("upgraded")
 
 
-def set_up_backups(operator: Operator) -> str:
+def set_up_backups(operator: ProductionOperator) -> str:
     """Connect to the cluster. Return the command for the nightly backup."""
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
     operator.follow("token create backup")
@@ -165,7 +165,7 @@ def set_up_backups(operator: Operator) -> str:
     return "./" + re.sub(r"/var/\S+/", "", back_up).replace("$(date +%a)", "Mon")
 
 
-def scrape_and_run_a_nightly_job(operator: Operator) -> None:
+def scrape_and_run_a_nightly_job(operator: ProductionOperator) -> None:
     job, _ = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
     ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
     for target in job["static_configs"][0]["targets"]:
@@ -182,7 +182,7 @@ def scrape_and_run_a_nightly_job(operator: Operator) -> None:
     operator.run("cloudctl delete nightly")
 
 
-def replace_tokens(operator: Operator) -> None:
+def replace_tokens(operator: ProductionOperator) -> None:
     """Replace that of the applications, and then the administrator's."""
     section = document.prose("docs/security.md").partition("# Replace a token\n")[2].partition("\n#")[0]
     create, revoke = re.findall(r"`(cloudctl token [^`]+)`", section)
@@ -197,7 +197,7 @@ def replace_tokens(operator: Operator) -> None:
     operator.applications.check("new-administrator")
 
 
-def change_ca(operator: Operator) -> None:
+def change_ca(operator: ProductionOperator) -> None:
     """Follow "Change the CA" in ``docs/operations.md``."""
     operator.run("cloudctl init new " + " ".join(f"--node {name}={host}" for name, host in FIRST_MACHINES.items()))
     trusted = "10.0.0.?/ca.pem *-client/ca.pem prod/client/ca.pem"
@@ -214,7 +214,7 @@ def change_ca(operator: Operator) -> None:
     operator.applications.wait_for_renewal()
 
 
-def change(operator: Operator) -> list[str]:
+def change(operator: ProductionOperator) -> list[str]:
     """Make each change that the guide has. Return the machines that run in the end."""
     operator.copy_as_told(operator.follow("--add node4=10.0.0.4"))
     operator.start("10.0.0.4")
@@ -254,7 +254,7 @@ def change(operator: Operator) -> list[str]:
     return hosts
 
 
-def restore(operator: Operator) -> None:
+def restore(operator: ProductionOperator) -> None:
     applications = operator.applications
     applications.check("not-in-backup")
     operator.run(answering("y", f"cloudctl restore {BACKUP} --identity backup.key"))
@@ -265,7 +265,7 @@ def restore(operator: Operator) -> None:
     applications.check("restored")
 
 
-def rebuild(operator: Operator, back_up: str) -> None:
+def rebuild(operator: ProductionOperator, back_up: str) -> None:
     machines = {"node1": "10.0.0.1", "node2": "10.0.0.8", "node3": "10.0.0.7"}
     hosts = list(machines.values())
     old_secret = operator.run("cat prod/node1/secret")
@@ -290,7 +290,7 @@ def rebuild(operator: Operator, back_up: str) -> None:
     assert operator.run("cloudctl get color").strip() == "blue"
 
 
-def practise(operator: Operator) -> None:
+def practise(operator: ProductionOperator) -> None:
     """``MINICLOUD_CLIENT`` names the real cluster all the while."""
     init, node = operator.read("init practice").block.text.splitlines()
     operator.run(f"{init}\n({node} > practice.log 2>&1 & echo $! > practice.pid)")
@@ -309,17 +309,19 @@ def practise(operator: Operator) -> None:
 
 
 @pytest.fixture
-def operator(tmp_path: Path) -> Iterator[Operator]:
+def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
     if not in_namespaces():
         pytest.skip("this system has no network namespaces (unshare)")
     if shutil.which("age") is None:
         pytest.skip("age is not installed")
     with terminal_in(tmp_path) as terminal:
-        yield Operator(terminal)
+        yield ProductionOperator(terminal)
 
 
 @pytest.mark.thorough
-def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(operator: Operator) -> None:
+def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(
+    operator: ProductionOperator,
+) -> None:
     assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "systemd-check", "production"}
     start_last_release_and_upgrade(operator)
     back_up = set_up_backups(operator)
@@ -342,7 +344,7 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and
     assert operator.unread == []
 
 
-def start_nginx(operator: Operator, hosts: list[str]) -> None:
+def start_nginx(operator: ProductionOperator, hosts: list[str]) -> None:
     """Start nginx in front of these machines, as ``docs/deployment.md`` says."""
     folder = operator.machine("nginx")
     (https,) = (block.text for block in document.blocks("docs/deployment.md") if block.language == "nginx")
@@ -356,7 +358,7 @@ def start_nginx(operator: Operator, hosts: list[str]) -> None:
     operator.run(f"({program('nginx')} -p {folder} -e stderr -c nginx.conf >> nginx.log 2>&1 & echo $! > nginx.pid)")
 
 
-def start_behind_nginx(operator: Operator) -> None:
+def start_behind_nginx(operator: ProductionOperator) -> None:
     operator.run(f"echo '127.0.0.1 localhost {ALIAS}' > hosts\nmount --bind hosts /etc/hosts")
     init = operator.read("init prod --node").block.text.strip()
     operator.copy_as_told(operator.run(f"{init} --alias {ALIAS}"))
@@ -367,11 +369,11 @@ def start_behind_nginx(operator: Operator) -> None:
     operator.wait_for(FIRST_HOSTS)
 
 
-def name_nodes_directly(operator: Operator, hosts: list[str]) -> None:
+def name_nodes_directly(operator: ProductionOperator, hosts: list[str]) -> None:
     (operator.terminal.folder / "direct/servers").write_text("".join(f"https://{host}:9001\n" for host in hosts))
 
 
-def start_service(operator: Operator) -> None:
+def start_service(operator: ProductionOperator) -> None:
     """Start one instance that goes through nginx, and one that knows the nodes' addresses."""
     operator.run("cloudctl put shop/config/step in-backup")
     operator.run("cloudctl token create shop --read-prefix shop/ --prefix rollout/shop/ --to proxied")
@@ -384,14 +386,16 @@ def start_service(operator: Operator) -> None:
     wait_for_service(operator, "in-backup")
 
 
-def wait_for_service(operator: Operator, step: str) -> None:
+def wait_for_service(operator: ProductionOperator, step: str) -> None:
     for name in INSTANCES:
         operator.applications.wait_for_value(name, step)
     operator.run("cloudctl rollout shop --wait 2m --expect 2")
 
 
 @pytest.mark.thorough
-def test_behind_nginx_a_practice_changes_nothing_and_a_service_outlives_a_rebuild_elsewhere(operator: Operator) -> None:
+def test_behind_nginx_a_practice_changes_nothing_and_a_service_outlives_a_rebuild_elsewhere(
+    operator: ProductionOperator,
+) -> None:
     start_behind_nginx(operator)
     start_service(operator)
     back_up = set_up_backups(operator)

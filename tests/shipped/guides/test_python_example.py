@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cloudctl_cluster import Cluster, example, run_example
+from tests.support.cloudctl_cluster import CloudctlCluster, example, run_example
 from tests.support.cluster import cluster_in
 
 SECOND_WRITER = """
@@ -22,7 +22,7 @@ Client.get = get
 
 @pytest.mark.thorough
 def test_the_example_fails_if_another_client_was_faster(tmp_path: Path) -> None:
-    with cluster_in(tmp_path, Cluster) as cluster:
+    with cluster_in(tmp_path, CloudctlCluster) as cluster:
         assert run_example(cluster) > 0
         done = cluster.run_program(SECOND_WRITER + example())
         assert done.returncode == 1

@@ -18,7 +18,7 @@ import pytest
 from minicloud import Client
 from minicloud.client import Unavailable
 from tests.support.certificates import Authority
-from tests.support.cloudctl_cluster import Cluster
+from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import TIMEOUT_S, cluster_in, nodes_in, wait_for
 from tests.support.document import examples
 from tests.support.ports import free_ports
@@ -34,19 +34,19 @@ PROGRAMS = {
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with cluster_in(tmp_path, Cluster) as cluster:
+def cluster(tmp_path: Path) -> Iterator[CloudctlCluster]:
+    with cluster_in(tmp_path, CloudctlCluster) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def kv(cluster: Cluster) -> Iterator[Client]:
+def kv(cluster: CloudctlCluster) -> Iterator[Client]:
     with Client(cluster.servers, timeout_s=TIMEOUT_S) as kv:
         yield kv
 
 
 @contextmanager
-def running(cluster: Cluster, program: str, count: int) -> Iterator[TextIO]:
+def running(cluster: CloudctlCluster, program: str, count: int) -> Iterator[TextIO]:
     """Start a program several times, and yield all that the processes print."""
     command = [sys.executable, "-c", cluster.with_ports(PROGRAMS[program])]
     readable, writable = os.pipe()
@@ -66,7 +66,7 @@ def lines(printed: TextIO, count: int) -> list[str]:
 
 
 @pytest.mark.thorough
-def test_ten_processes_follow_a_feature_flag_although_the_leader_dies(cluster: Cluster, kv: Client) -> None:
+def test_ten_processes_follow_a_feature_flag_although_the_leader_dies(cluster: CloudctlCluster, kv: Client) -> None:
     kv["flags/dark-mode"] = b"on"
     with running(cluster, "feature-flag", 10) as printed:
         assert lines(printed, 10) == ["dark mode: on"] * 10
@@ -79,7 +79,9 @@ def test_ten_processes_follow_a_feature_flag_although_the_leader_dies(cluster: C
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")
-def test_each_worker_of_the_web_service_follows_its_settings(cluster: Cluster, kv: Client, tmp_path: Path) -> None:
+def test_each_worker_of_the_web_service_follows_its_settings(
+    cluster: CloudctlCluster, kv: Client, tmp_path: Path
+) -> None:
     def all_workers_say(greeting: str) -> set[str]:
         """Wait until the latest answers of four workers have the greeting, and return these workers."""
         latest: dict[str, str] = {}
@@ -127,7 +129,7 @@ def has_ended(process_id: int) -> bool:
 
 
 @pytest.mark.thorough
-def test_another_process_continues_the_job_if_the_first_one_dies(cluster: Cluster, kv: Client) -> None:
+def test_another_process_continues_the_job_if_the_first_one_dies(cluster: CloudctlCluster, kv: Client) -> None:
     def leader() -> int:
         """The value of the lock is the name of the machine and the ID of the process that holds it."""
         return int(kv["report/leader"].split()[-1])
@@ -143,7 +145,7 @@ def test_another_process_continues_the_job_if_the_first_one_dies(cluster: Cluste
 
 
 @pytest.mark.thorough
-def test_a_job_that_changes_while_a_worker_is_busy_is_done_again(cluster: Cluster, kv: Client) -> None:
+def test_a_job_that_changes_while_a_worker_is_busy_is_done_again(cluster: CloudctlCluster, kv: Client) -> None:
     done: list[str] = []
 
     def work(_: str, job: str, **options: bool) -> None:
@@ -160,7 +162,7 @@ def test_a_job_that_changes_while_a_worker_is_busy_is_done_again(cluster: Cluste
 
 
 @pytest.mark.thorough
-def test_each_job_of_the_queue_is_done_once_even_if_a_worker_has_died(cluster: Cluster, kv: Client) -> None:
+def test_each_job_of_the_queue_is_done_once_even_if_a_worker_has_died(cluster: CloudctlCluster, kv: Client) -> None:
     kv.put("queue/old/claim", b"", ttl=1)  # by a worker that died
     kv["queue/old"] = b"old"
     with running(cluster, "work-queue", 3) as printed:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import NamedTuple
 
-from tests.sim.programs.program import Call, Program
+from tests.sim.programs.program import MethodCall, Program
 
 AGES_MS = (20, 100, 300, 1000)
 
@@ -38,7 +38,7 @@ class Age:
         fastest_s = max((process.wall_s() for process in self._running + started), default=inf)
         return TimeSpan(slowest_s * 1000 - self._age_ms - 1, fastest_s * 1000 - self._age_ms)
 
-    def revisions(self, call: Call, prefix: str) -> range:
+    def revisions(self, call: MethodCall, prefix: str) -> range:
         """Return the revisions that it may have meant for the keys with a prefix."""
         model = self._program.log.model
         history = model.history.states[-1]

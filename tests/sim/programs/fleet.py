@@ -23,11 +23,11 @@ from tests.sim.programs import (
     transfers,
     undoing,
 )
-from tests.sim.programs.following import Follower
+from tests.sim.programs.following import FollowingProgram
 from tests.sim.programs.health import Health
 from tests.sim.programs.hosts import Host
 from tests.sim.programs.log import Log
-from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, Call, Program, Unverifiable, check_effects
+from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, MethodCall, Program, Unverifiable, check_effects
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -124,12 +124,12 @@ class Fleet:
         """For each host, the client with the token that has the host's name."""
         self.secrets: dict[str, str] = {}
         """Those tokens, by their names."""
-        self.writes: list[Call] = []
+        self.writes: list[MethodCall] = []
         self.final_checks: list[Callable[[], None]] = []
         """Checks that something has never happened. They must wait for the end of the run."""
         self.possible_restores = 0
         """The calls of ``restore`` that have not said that they changed nothing."""
-        self.followers: list[Follower] = []
+        self.followers: list[FollowingProgram] = []
         self.is_catching_up = False
         """Whether the followers' time to catch up runs. They must not spend it on pauses of their own."""
         self.is_ending = False
@@ -148,7 +148,7 @@ class Fleet:
         self._names[kind] += 1
         return f"{kind}-{self._names[kind]}"
 
-    def count(self, call: Call) -> None:
+    def count(self, call: MethodCall) -> None:
         """Count a call that has ended."""
         self.calls += 1
         if call.has_failed:

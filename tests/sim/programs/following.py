@@ -29,7 +29,7 @@ NO_GAPS = "a watch has no gap or duplicate"
 TRUE_STATES = "a mirror shows only states that existed"
 
 
-class Follower:
+class FollowingProgram:
     """What the run needs to know of such a program."""
 
     def __init__(self, program: Program) -> None:
@@ -66,7 +66,7 @@ class Follower:
                 await self.program.pause(BEGIN_AGAIN_S)
 
 
-class ChangeWatcher(Follower):
+class ChangeWatcher(FollowingProgram):
     """Watches the changes after a revision. From time to time, it closes its watch, and resumes after the last event with another."""
 
     def __init__(self, program: Program) -> None:
@@ -133,7 +133,7 @@ class ChangeWatcher(Follower):
             raise Violation(NO_GAPS, f"{self.who} gets {found} with ends_revision={event.ends_revision}")
 
 
-class StateWatcher(Follower):
+class StateWatcher(FollowingProgram):
     """Builds the keys from a watch with ``initial``. After each whole revision, they must be in a state that the store had."""
 
     def __init__(self, program: Program) -> None:
@@ -173,7 +173,7 @@ class StateWatcher(Follower):
         raise Violation(NO_GAPS, f"the events of {self.who} make {values}, which no state has since entry {first}")
 
 
-class MirrorReader(Follower):
+class MirrorReader(FollowingProgram):
     """Reads a mirror after each change, and in between."""
 
     def __init__(self, program: Program) -> None:

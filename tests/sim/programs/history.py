@@ -9,7 +9,7 @@ from minicloud.client import Conflict, ErrorResponse, NotFound, NotKept, Unavail
 from minicloud.kv import commands
 from tests.sim.programs import tokens
 from tests.sim.programs.log import permanent_values_of
-from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, Call, Program, expect
+from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, MethodCall, Program, expect
 from tests.sim.violation import Violation
 
 TRUE_HISTORY = "the history is true"
@@ -59,7 +59,7 @@ async def apply(program: Program) -> None:
         _expect_counts(call, entry.changes)
 
 
-def _expect_counts(call: Call, changes: dict[str, bytes | None]) -> None:
+def _expect_counts(call: MethodCall, changes: dict[str, bytes | None]) -> None:
     deleted = list(changes.values()).count(None)
     expect(call, (call.result.written, call.result.deleted), (len(changes) - deleted, deleted))
 

@@ -11,7 +11,7 @@ from minicloud.client import NotKept
 from tests.sim.programs.ages import Age, TimeSpan
 from tests.sim.programs.history import TRUE_HISTORY
 from tests.sim.programs.log import permanent_values_of
-from tests.sim.programs.program import PREFIX, Call, Program, expect
+from tests.sim.programs.program import PREFIX, MethodCall, Program, expect
 from tests.sim.violation import Violation
 
 PAGE_ITEMS = 2
@@ -23,7 +23,7 @@ _ALL_TIMES = TimeSpan(earliest_ms=0, latest_ms=0)
 """What ``since`` means as a time if it is a revision."""
 
 
-async def _all_pages(program: Program, first: Call, fetch: Callable[..., Awaitable[Any]]) -> list[Call]:
+async def _all_pages(program: Program, first: MethodCall, fetch: Callable[..., Awaitable[Any]]) -> list[MethodCall]:
     """Return the calls for the pages, of which the last may have failed."""
     calls = [first]
     while not calls[-1].has_failed and calls[-1].result.next_cursor and len(calls) < MAX_PAGES:

@@ -9,7 +9,7 @@ from functools import partial
 from math import inf
 
 from tests.sim.programs.holding import LOCKS
-from tests.sim.programs.program import Call, Program, expect
+from tests.sim.programs.program import MethodCall, Program, expect
 from tests.sim.programs.together import Written, all_of, send_once
 
 PREPARE_S = 0.3
@@ -60,7 +60,7 @@ class _PatientClient:
         if not call.has_failed:
             expect(call, program.entry_of(call).changes, {key: value})
 
-    async def _call(self, method: str, target: str, *refusals: str) -> Call:
+    async def _call(self, method: str, target: str, *refusals: str) -> MethodCall:
         sending = self._send(method, target, self._headers, b"")
         return await self._program.call(
             f"{method} {self._server}{target}", sending, refusals=refusals, extra_s=inf, only_server=self._server

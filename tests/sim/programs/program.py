@@ -57,7 +57,7 @@ class Unverifiable(Exception):
 
 
 @define
-class Call:
+class MethodCall:
     """A call of a client's method."""
 
     who: str
@@ -134,17 +134,17 @@ class Program:
         extra_s: float = 0.0,
         only_server: str | None = None,
         is_sent_once: bool = False,
-    ) -> Call:
+    ) -> MethodCall:
         """Wait for a call. Raises Violation or Unverifiable.
 
         ``refusals``: the errors that are right in some states; the caller checks them. ``extra_s``: what the call adds to the timeout.
-        For the other arguments, see ``Call``.
+        For the other arguments, see ``MethodCall``.
         """
-        call = Call(self.host.node_id, what, self.log.newest, only_server=only_server, is_sent_once=is_sent_once)
+        call = MethodCall(self.host.node_id, what, self.log.newest, only_server=only_server, is_sent_once=is_sent_once)
         await self._finish(call, work, refusals, extra_s)
         return call
 
-    async def download(self, what: str, pieces: AsyncIterator[bytes]) -> Call:
+    async def download(self, what: str, pieces: AsyncIterator[bytes]) -> MethodCall:
         """Read a long response, as in ``call``. It may take any time while it moves."""
 
         async def read_all() -> bytes:
@@ -162,9 +162,9 @@ class Program:
         has_steps: bool = False,
         keeps_later_writes: bool = False,
         only_server: str | None = None,
-    ) -> Call:
+    ) -> MethodCall:
         """Call ``send`` with a new note, as in ``call``. At the end of the run, the write must have taken effect as often as it said."""
-        call = Call(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
+        call = MethodCall(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
         call.keeps_later_writes = keeps_later_writes
         call.only_server = only_server
         self.fleet.writes.append(call)
@@ -176,7 +176,7 @@ class Program:
             call.effects = []
         return call
 
-    async def _finish(self, call: Call, work: Awaitable[Any], refusals: Refusals, extra_s: float) -> None:
+    async def _finish(self, call: MethodCall, work: Awaitable[Any], refusals: Refusals, extra_s: float) -> None:
         host = self.host
         world = self.fleet.world
         began_s = host.reactor.seconds()
@@ -209,7 +209,7 @@ class Program:
 
     # Checks
 
-    def _was_retry_refused(self, call: Call, refusals: Refusals) -> bool:
+    def _was_retry_refused(self, call: MethodCall, refusals: Refusals) -> bool:
         """Return whether the majority has served a retry, with a refusal that says nothing about the attempt that was lost."""
         refusal = call.error.__cause__
         if not (isinstance(call.error, OutcomeUnknown) and isinstance(refusal, ErrorResponse)):
@@ -238,23 +238,23 @@ class Program:
         if key_count > exports.MAX_BLOCK_KEYS:
             self.fleet.world.reached.add("large listings")
 
-    def states_during(self, call: Call) -> list[State]:
+    def states_during(self, call: MethodCall) -> list[State]:
         """Return the states in which a call that has just ended may have taken effect."""
         return self.log.states_since(call.began)
 
-    def expect_sometime(self, call: Call, holds: Callable[[State], object]) -> None:
+    def expect_sometime(self, call: MethodCall, holds: Callable[[State], object]) -> None:
         """Check that the result of a call is right in one of the states during it."""
         if not any(map(holds, self.states_during(call))):
             raise Violation(LINEARIZABLE, f"wrong in all states up to entry {self.log.newest}: {call}")
 
-    def state_at(self, call: Call, revision: int) -> State:
+    def state_at(self, call: MethodCall, revision: int) -> State:
         """Return the state that a read names. Check that it is one of those during the call."""
         index = self.log.index_of(revision)
         if index is None or index < call.began:
             raise Violation(LINEARIZABLE, f"the revision {revision} was not current during the call: {call}")
         return self.log.model.states[index]
 
-    def entry_of(self, call: Call) -> Applied:
+    def entry_of(self, call: MethodCall) -> Applied:
         """Return the entry that a successful write names. Check that it is one of this write."""
         index = self.log.index_of(call.result.revision)
         if index not in self.log.writes_with(call.note):
@@ -286,7 +286,7 @@ def expect(call: object, found: object, expected: object, promise: str = LINEARI
         raise Violation(promise, f"{found}, not {expected}: {call}")
 
 
-def check_effects(call: Call, log: Log) -> None:
+def check_effects(call: MethodCall, log: Log) -> None:
     """Check how often a write has taken effect by the end of the run."""
     effects = log.effects_of(call.note)
     revisions = [effect.revision for effect in effects]

@@ -7,7 +7,7 @@ from contextlib import suppress
 from math import inf
 
 from minicloud.client import ClientError, LeaseLost, NotFound, Unauthorized, Unavailable
-from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, Call, Program, expect
+from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, MethodCall, Program, expect
 from tests.sim.violation import Violation
 
 RIGHTS = "a token works while it exists, and only within its prefixes"
@@ -22,7 +22,7 @@ LAST_EVENT_S = 0.5
 """How long the program waits for an event that must not come."""
 
 
-async def create_token(program: Program, name: str) -> Call:
+async def create_token(program: Program, name: str) -> MethodCall:
     """Create a token that may write PREFIX, and read SHARED."""
     creating = program.admin.create_token(name, prefixes=PREFIX, read_prefixes=SHARED)
     created = await program.call(f"create {name}", creating, is_sent_once=True)

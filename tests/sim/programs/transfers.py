@@ -6,7 +6,7 @@ import json
 from collections import Counter
 
 from tests.sim.programs.log import values_of
-from tests.sim.programs.program import COUNTS_ONCE, PREFIX, UPLOAD_S, Call, Program, expect
+from tests.sim.programs.program import COUNTS_ONCE, PREFIX, UPLOAD_S, MethodCall, Program, expect
 
 IMPORTED_KEYS = (1, 5)
 """From one batch to three."""
@@ -34,7 +34,7 @@ async def import_keys(program: Program) -> None:
         program.fleet.world.reached.add("imports of several batches")
 
 
-def _check_no_key_twice(program: Program, call: Call) -> None:
+def _check_no_key_twice(program: Program, call: MethodCall) -> None:
     writes = Counter(key for batch in program.log.effects_of(call.note) for key in batch.changes)
     expect(call, [key for key, count in writes.items() if count > 1], [], COUNTS_ONCE)
 

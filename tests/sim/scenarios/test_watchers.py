@@ -23,7 +23,7 @@ from tests.sim.stage import (
     some_follower,
     world_of,
 )
-from tests.sim.watchers import Watcher, check_streams
+from tests.sim.watchers import SimulatedWatcher, check_streams
 
 
 def another_leader(world):
@@ -69,7 +69,9 @@ def snapshot_for_a_follower(world):
 def test_a_watcher_sees_every_change_once_and_in_order(event, begins_anew):
     world = world_of(all_operations=True, **(SMALL if begins_anew else {}))
     elect(world, "n1")
-    watchers = [Watcher(world, WatchedKeys("k", is_prefix=True), number, Random(number)) for number in range(6)]
+    watchers = [
+        SimulatedWatcher(world, WatchedKeys("k", is_prefix=True), number, Random(number)) for number in range(6)
+    ]
     for _ in range(2):
         propose(world, PutMany((("k/a", b"1", 300), ("k/b", b"1", 0))))
         event(world)

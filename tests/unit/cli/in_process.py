@@ -22,7 +22,7 @@ class Result:
 Cloudctl = Callable[..., Result]
 
 
-class Terminal(io.StringIO):
+class RecordingTerminal(io.StringIO):
     """A terminal that records its output."""
 
     encoding = "utf-8"
@@ -38,7 +38,7 @@ def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
         print(question, end="")
         return text
 
-    monkeypatch.setattr("sys.stdin", Terminal())
+    monkeypatch.setattr("sys.stdin", RecordingTerminal())
     monkeypatch.setattr("click.termui.visible_prompt_func", ask)
 
 

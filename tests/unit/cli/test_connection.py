@@ -45,7 +45,7 @@ TEST = "test:443 test-token test-ca"
 LOCAL = "127.0.0.1:9001"
 
 
-class Case(NamedTuple):
+class ConnectionCase(NamedTuple):
     """A target is where a request arrives, with its token and its CA if it has them."""
 
     variables: str
@@ -59,37 +59,43 @@ class Case(NamedTuple):
 
 
 CASES = [
-    Case("", "", LOCAL),
-    Case("", "-s x", "x:80"),
-    Case("", "-s x --token-file own", "x:80 own-token"),
-    Case("", "--client prod", PROD),
-    Case("", "--client plain", "plain:80 plain-token"),
-    Case("", "--client prod --token-file own", "prod:443 own-token prod-ca"),
-    Case("MINICLOUD_SERVER=x AUTH_TOKEN=t", "", "x:80 t"),
-    Case("MINICLOUD_CLIENT=prod", "", PROD),
-    Case("MINICLOUD_CLIENT=prod", "--client ./prod/", PROD),
-    Case("MINICLOUD_CLIENT=prod AUTH_TOKEN=t", "", "prod:443 t prod-ca"),
-    Case("MINICLOUD_SERVER=HTTP://x:80/,open", "-s x", "x:80"),
+    ConnectionCase("", "", LOCAL),
+    ConnectionCase("", "-s x", "x:80"),
+    ConnectionCase("", "-s x --token-file own", "x:80 own-token"),
+    ConnectionCase("", "--client prod", PROD),
+    ConnectionCase("", "--client plain", "plain:80 plain-token"),
+    ConnectionCase("", "--client prod --token-file own", "prod:443 own-token prod-ca"),
+    ConnectionCase("MINICLOUD_SERVER=x AUTH_TOKEN=t", "", "x:80 t"),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "", PROD),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "--client ./prod/", PROD),
+    ConnectionCase("MINICLOUD_CLIENT=prod AUTH_TOKEN=t", "", "prod:443 t prod-ca"),
+    ConnectionCase("MINICLOUD_SERVER=HTTP://x:80/,open", "-s x", "x:80"),
     # With a folder that uses HTTPS, that is the default, and the only way for its token.
-    Case("", "--client prod -s prod2", "prod2:443 prod-token prod-ca"),
-    Case("", "--client prod -s http://x", "x:80"),
-    Case("", "--client prod -s http://x,https://prod", "x:80 prod-ca"),
-    Case("", "--client prod -s https://prod,http://x", PROD),
-    Case("", "--client prod -s http://x --token-file own", "x:80 own-token"),
-    Case("", "--client plain -s x", "x:80 plain-token"),
-    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=prod2", "", "prod2:443 prod-token prod-ca"),
-    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x", "", "x:80"),
-    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=prod-token", "", "x:80"),
-    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=t", "", "x:80 t"),
+    ConnectionCase("", "--client prod -s prod2", "prod2:443 prod-token prod-ca"),
+    ConnectionCase("", "--client prod -s http://x", "x:80"),
+    ConnectionCase("", "--client prod -s http://x,https://prod", "x:80 prod-ca"),
+    ConnectionCase("", "--client prod -s https://prod,http://x", PROD),
+    ConnectionCase("", "--client prod -s http://x --token-file own", "x:80 own-token"),
+    ConnectionCase("", "--client plain -s x", "x:80 plain-token"),
+    ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=prod2", "", "prod2:443 prod-token prod-ca"),
+    ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x", "", "x:80"),
+    ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=prod-token", "", "x:80"),
+    ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=t", "", "x:80 t"),
     # The environment and the command line disagree.
-    Case("MINICLOUD_CLIENT=prod", "--client test", TEST, PROD, ("https://test", "https://prod")),
-    Case("MINICLOUD_CLIENT=prod", "--client open", "open:80", PROD, ("http://open", "https://prod")),
-    Case("MINICLOUD_CLIENT=prod", "-s http://x", "x:80", PROD, ("http://x", "https://prod")),
-    Case("MINICLOUD_SERVER=x AUTH_TOKEN=t", "--client prod", PROD, "x:80 t", ("https://prod", "MINICLOUD_SERVER")),
-    Case("MINICLOUD_SERVER=x", "-s open", "open:80", "x:80", ("open (from --server)", "x (from MINICLOUD_SERVER)")),
-    Case("MINICLOUD_SERVER=x", "--token-file own", "x:80 own-token", "x:80", ("--token-file", "no token")),
-    Case("AUTH_TOKEN=t", "--token-file own", f"{LOCAL} own-token", f"{LOCAL} t", ("--token-file", "AUTH_TOKEN")),
-    Case("AUTH_TOKEN=t", "--client open", "open:80 t", f"{LOCAL} t", ("http://open", LOCAL)),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "--client test", TEST, PROD, ("https://test", "https://prod")),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "--client open", "open:80", PROD, ("http://open", "https://prod")),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "-s http://x", "x:80", PROD, ("http://x", "https://prod")),
+    ConnectionCase(
+        "MINICLOUD_SERVER=x AUTH_TOKEN=t", "--client prod", PROD, "x:80 t", ("https://prod", "MINICLOUD_SERVER")
+    ),
+    ConnectionCase(
+        "MINICLOUD_SERVER=x", "-s open", "open:80", "x:80", ("open (from --server)", "x (from MINICLOUD_SERVER)")
+    ),
+    ConnectionCase("MINICLOUD_SERVER=x", "--token-file own", "x:80 own-token", "x:80", ("--token-file", "no token")),
+    ConnectionCase(
+        "AUTH_TOKEN=t", "--token-file own", f"{LOCAL} own-token", f"{LOCAL} t", ("--token-file", "AUTH_TOKEN")
+    ),
+    ConnectionCase("AUTH_TOKEN=t", "--client open", "open:80 t", f"{LOCAL} t", ("http://open", LOCAL)),
 ]
 
 
@@ -173,7 +179,7 @@ def each_case(test: Callable) -> Callable:
 
 @pytest.mark.thorough(but_first=1)
 @each_case
-def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surroundings, case: Case) -> None:
+def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surroundings, case: ConnectionCase) -> None:
     shell.export(case.variables)
     assert shell.target_of_cloudctl(case.options) == case.target
 

@@ -22,7 +22,7 @@ from tests.support.scripted_servers import Network, Scripted, document, found, s
 ROOT = Path(__file__).resolve().parents[3]
 
 
-class Run:
+class CloudctlRun:
     """One process, with its output and its exit status. Twisted's ``spawnProcess`` would need an extra package on Windows."""
 
     def __init__(self, process: subprocess.Popen[bytes], stdin: bytes) -> None:
@@ -38,11 +38,11 @@ class Run:
         return self.process.returncode
 
 
-def start(*arguments: str, stdin: bytes = b"") -> Run:
+def start(*arguments: str, stdin: bytes = b"") -> CloudctlRun:
     environ = {name: value for name, value in os.environ.items() if name not in ("AUTH_TOKEN", "MINICLOUD_SERVER")}
     command = [sys.executable, "-m", "minicloud.cli", *arguments]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-    return Run(subprocess.Popen(command, env=environ | {"PYTHONUTF8": "0"}, cwd=ROOT, **pipes), stdin)
+    return CloudctlRun(subprocess.Popen(command, env=environ | {"PYTHONUTF8": "0"}, cwd=ROOT, **pipes), stdin)
 
 
 @pytest.fixture

@@ -33,7 +33,7 @@ def timed_heartbeat(seconds, event_id):
     return b": current: %d\n" % (seconds * 1000) + heartbeat(event_id)
 
 
-class Node:
+class StreamingNode:
     """Keeps each stream open, and sends what the test says."""
 
     def __init__(self, network):
@@ -61,7 +61,7 @@ class Node:
 
 @pytest.fixture
 def node(network):
-    return Node(network)
+    return StreamingNode(network)
 
 
 @pytest.fixture

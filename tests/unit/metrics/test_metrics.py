@@ -31,7 +31,7 @@ def twelve_keys() -> Store:
     return store
 
 
-class Node:
+class MeasuredLeader:
     """The leader of three nodes. It is in contact with one of its two followers."""
 
     store = twelve_keys()
@@ -87,7 +87,7 @@ def samples(metrics: Metrics) -> dict[str, float]:
 @pytest.fixture
 def metrics() -> Metrics:
     metrics = Metrics()
-    metrics.register(NodeGauges(Node(), Storage()))
+    metrics.register(NodeGauges(MeasuredLeader(), Storage()))
     return metrics
 
 
@@ -197,7 +197,7 @@ def test_peer_metrics_have_only_known_values(metrics: Metrics) -> None:
 
 
 def test_a_node_without_a_leader_has_no_metric_for_its_last_contact() -> None:
-    node = Node()
+    node = MeasuredLeader()
     node.state, node.last_contact_ms = "Candidate", None
     metrics = Metrics()
     metrics.register(NodeGauges(node, Storage()))
@@ -282,8 +282,8 @@ def test_the_accept_header_selects_the_format(accept: str, openmetrics: bool) ->
 )
 def test_a_trouble_in_the_status_is_a_metric(fields: dict, troubles: dict[str, int]) -> None:
     metrics = Metrics()
-    status = replace(Node().status().document(), unlinked_ids=["node3"], **fields)
-    metrics.register(TroubleGauges(Node(), lambda: status))
+    status = replace(MeasuredLeader().status().document(), unlinked_ids=["node3"], **fields)
+    metrics.register(TroubleGauges(MeasuredLeader(), lambda: status))
     found = samples(metrics)
     assert {name: value for name, value in found.items() if name.startswith("minicloud_trouble")} == {
         f"minicloud_trouble{{code={code}}}": level for code, level in troubles.items()

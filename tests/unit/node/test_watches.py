@@ -61,7 +61,7 @@ class WatchConsumer:
         return [(change.revision, change.number, change.key) for change in self.changes]
 
 
-class Watched:
+class WatchedStore:
     """A store and its watches, without a cluster."""
 
     def __init__(self):
@@ -84,7 +84,7 @@ class Watched:
 
 
 def test_a_watcher_is_told_once_for_all_changes_of_a_drain():
-    stage = Watched()
+    stage = WatchedStore()
     reader = WatchConsumer(stage.watch)
     stage.drain(Put("a", b"1"), Put("b", b"1"), Delete("a"))
     assert reader.calls == 1
@@ -92,7 +92,7 @@ def test_a_watcher_is_told_once_for_all_changes_of_a_drain():
 
 
 def test_thousands_of_watchers_of_a_key_are_told_a_few_hundred_at_a_time():
-    stage = Watched()
+    stage = WatchedStore()
     readers = [WatchConsumer(stage.watch, K) for _ in range(2 * MAX_NOTIFIED + 1)]
     stage.apply(Put("k", b"1"))
     assert stage.watches.notify()
@@ -112,7 +112,7 @@ def test_a_node_tells_thousands_of_readers_without_waiting_for_another_write():
 
 
 def test_changes_concern_only_the_watchers_of_their_keys():
-    stage = Watched()
+    stage = WatchedStore()
     readers = {
         name: WatchConsumer(stage.watch, WatchedKeys(name.rstrip("*"), name.endswith("*")))
         for name in ("a", "a*", "a/*", "a/b", "b*", "*")
@@ -149,7 +149,7 @@ def lines_executed_by(function):
 
 def test_watchers_of_other_keys_add_nothing_to_the_cost_of_a_write():
     def cost(others):
-        stage = Watched()
+        stage = WatchedStore()
         WatchConsumer(stage.watch, K)
         for number in range(others):
             for name in ("same", f"{number:04}"):
@@ -168,7 +168,7 @@ def test_a_watcher_of_a_prefix_comes_and_goes_without_counting_the_others():
             measured.append(self)
             return super().__len__()
 
-    stage = Watched()
+    stage = WatchedStore()
     watches = [stage.watch(WatchedKeys(Prefix(f"{number}/"), is_prefix=True), None, None) for number in range(1000)]
     for watch in watches:
         watch.stop()
@@ -176,7 +176,7 @@ def test_a_watcher_of_a_prefix_comes_and_goes_without_counting_the_others():
 
 
 def test_a_slow_watcher_has_no_queue_and_reads_the_watch_buffer():
-    stage = Watched()
+    stage = WatchedStore()
     reader = WatchConsumer(stage.watch, K)
     reader.is_busy = True
     for number in range(5):
@@ -190,7 +190,7 @@ def test_a_slow_watcher_has_no_queue_and_reads_the_watch_buffer():
 
 def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
     monkeypatch.setattr(watches_module, "MAX_CHANGES", 3)
-    stage = Watched()
+    stage = WatchedStore()
     reader, idle = WatchConsumer(stage.watch, K), WatchConsumer(stage.watch, WatchedKeys("idle", is_prefix=False))
     reader.is_busy = True
     for _ in range(6):
@@ -202,7 +202,7 @@ def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
 
 
 def test_a_restore_ends_all_watches_and_begins_a_new_watch_buffer():
-    stage = Watched()
+    stage = WatchedStore()
     stage.drain(Put("k", b"1"), Stage("r", 0, (("a", b"", 0), ("k", b"2", 0))))
     reader, other = WatchConsumer(stage.watch), WatchConsumer(stage.watch, WatchedKeys("other", is_prefix=False))
     stage.drain(Put("k", b"3"), Restore("r", 2), Put("k", b"4"))
@@ -219,7 +219,7 @@ def test_a_restore_ends_all_watches_and_begins_a_new_watch_buffer():
 
 
 def test_many_changes_at_once_are_taken_in_parts():
-    stage = Watched()
+    stage = WatchedStore()
     sizes = []
     watch = stage.watch(ALL, lambda: None, None)
     stage.drain(PutMany(tuple((f"k{number}", b"", 0) for number in range(2500))), DeletePrefix("k"))
@@ -230,7 +230,7 @@ def test_many_changes_at_once_are_taken_in_parts():
 
 
 def test_a_failing_watcher_harms_nobody_else():
-    stage = Watched()
+    stage = WatchedStore()
     stage.watch(ALL, lambda: 1 / 0, None)
     reader = WatchConsumer(stage.watch)
     with capturedLogs() as logged:
@@ -240,7 +240,7 @@ def test_a_failing_watcher_harms_nobody_else():
 
 
 def test_a_watcher_that_stops_is_told_nothing_more():
-    stage = Watched()
+    stage = WatchedStore()
     reader = WatchConsumer(stage.watch)
     stage.apply(Put("k", b""))
     reader.watch.stop()
@@ -259,7 +259,7 @@ def test_a_watcher_that_stops_is_told_nothing_more():
     )
 )
 def test_whenever_a_watcher_begins_reads_or_resumes_it_misses_nothing_and_gets_nothing_twice(steps):
-    stage, readers, everything = Watched(), [], []
+    stage, readers, everything = WatchedStore(), [], []
     for step in steps:
         if step == "notify":
             stage.watches.notify()

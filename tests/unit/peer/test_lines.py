@@ -130,12 +130,12 @@ def test_resuming_stops_when_the_transport_is_full_again():
         protocol.send_line(line)
     written = []
 
-    class Transport(StringTransport):
+    class PausingTransport(StringTransport):
         def write(self, data):
             written.append(data)
             protocol.pauseProducing()
 
-    protocol._connection = Transport()
+    protocol._connection = PausingTransport()
     protocol.resumeProducing()
     assert written == [b"one\n"]
     protocol.resumeProducing()

@@ -125,7 +125,7 @@ class RaftServer:
         return [data for _, data in self.state]
 
 
-class Network:
+class RaftNetwork:
     """Servers, the messages between them, and the safety properties of the paper's figure 3."""
 
     def __init__(

@@ -23,7 +23,7 @@ from minicloud.raft.messages import (
 )
 from minicloud.raft.role import Role
 from minicloud.raft.table import REACTIONS
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, RaftNetwork
 
 CRASH_POINTS = (
     "before hard state",
@@ -34,14 +34,14 @@ CRASH_POINTS = (
 )
 
 
-def led(node_ids: str = "abc", seed: int = 0) -> Network:
-    network = Network(node_ids, seed)
+def led(node_ids: str = "abc", seed: int = 0) -> RaftNetwork:
+    network = RaftNetwork(node_ids, seed)
     network.elect("a")
     network.heartbeat()
     return network
 
 
-def give_log(network: Network, node_id: str, term: int, *terms: int, voted_for: str = "") -> None:
+def give_log(network: RaftNetwork, node_id: str, term: int, *terms: int, voted_for: str = "") -> None:
     """Restart a server in this term, with entries of these terms after the first one."""
     disk = network.servers[node_id].disk
     disk.entries = disk.entries[:1] + [Entry(t, index, data=b"%d" % t) for index, t in enumerate(terms, start=2)]
@@ -52,7 +52,7 @@ def give_log(network: Network, node_id: str, term: int, *terms: int, voted_for: 
 @pytest.mark.parametrize("point", CRASH_POINTS)
 def test_a_crash_during_a_vote_never_leads_to_two_votes_in_a_term(point: str) -> None:
     """Paper, figure 2 and section 5.4: the reply is sent only after the vote is on disk."""
-    network = Network()
+    network = RaftNetwork()
     network.crash_point = lambda server, here: server.node_id == "a" and here == point
     replies = network.step("a", "b", VoteRequest(2, 1, 1))
     assert not network.servers["a"].is_up
@@ -66,7 +66,7 @@ def test_a_crash_during_a_vote_never_leads_to_two_votes_in_a_term(point: str) ->
 
 def test_a_candidate_that_crashes_before_its_own_vote_is_durable_has_requested_no_votes() -> None:
     """Paper, section 5.4: a candidate's own vote must be durable, too."""
-    network = Network()
+    network = RaftNetwork()
     network.crash_point = lambda server, point: server.raft.role is Role.CANDIDATE and point == "before hard state"
     network["a"].step("b", TimeoutNow(1))
     network.flush("a")
@@ -76,7 +76,7 @@ def test_a_candidate_that_crashes_before_its_own_vote_is_durable_has_requested_n
 
 def test_a_candidate_becomes_leader_only_once_its_own_vote_is_durable() -> None:
     """Paper, section 5.4: no server leads in a term that it could forget."""
-    raft = Network("abcde")["a"]
+    raft = RaftNetwork("abcde")["a"]
     raft.step("b", TimeoutNow(1))
     for voter in "bc":
         raft.step(voter, VoteReply(2, True))
@@ -88,7 +88,7 @@ def test_a_candidate_becomes_leader_only_once_its_own_vote_is_durable() -> None:
 
 def test_a_delayed_vote_of_an_older_term_does_not_count() -> None:
     """Paper, section 5.1: "If a server receives a request with a stale term number, it rejects". The same holds for replies."""
-    network = Network()
+    network = RaftNetwork()
     network.holding = lambda packet: isinstance(packet.message, VoteReply)
     network["a"].step("", TimeoutNow(1))
     network.settle()
@@ -105,7 +105,7 @@ def test_a_delayed_vote_of_an_older_term_does_not_count() -> None:
 
 def test_figure_8_entries_of_earlier_terms_are_committed_only_with_one_of_the_current_term() -> None:
     """Paper, section 5.4.2 and figure 8, situations (a) to (e)."""
-    network = Network("abcde")
+    network = RaftNetwork("abcde")
     # (a) S1 leads term 2 and replicates its entry only to S2.
     give_log(network, "a", 3, 2)
     give_log(network, "b", 2, 2)
@@ -137,7 +137,7 @@ def test_figure_8_entries_of_earlier_terms_are_committed_only_with_one_of_the_cu
 
 def test_figure_8_uncommitted_entries_may_be_overwritten() -> None:
     """Paper, figure 8, situation (d)."""
-    network = Network("abcde")
+    network = RaftNetwork("abcde")
     for node_id in "abc":
         give_log(network, node_id, 4, 2)
     give_log(network, "e", 4, 3)
@@ -166,7 +166,7 @@ def test_an_isolated_follower_returns_without_a_new_term_or_an_election() -> Non
 @pytest.mark.parametrize("seed", range(10))
 def test_a_leader_is_elected_though_the_only_candidate_has_the_older_term(seed: int) -> None:
     """Thesis, section 9.6: a rejected pre-vote carries the voter's term, so that the candidate can catch up."""
-    network = Network("abc", seed)
+    network = RaftNetwork("abc", seed)
     give_log(network, "a", 9)
     give_log(network, "b", 3, 2, 2)
     network.crash("c")
@@ -199,7 +199,7 @@ def test_a_leader_that_hears_a_bare_majority_keeps_leading() -> None:
 @pytest.mark.parametrize("both_ways", list(itertools.product((False, True), repeat=3)))
 def test_a_leader_is_elected_if_and_only_if_two_servers_hear_each_other(both_ways: tuple[bool, bool, bool]) -> None:
     """Thesis, section 9.6. A link that is cut in one direction does not count."""
-    network = Network()
+    network = RaftNetwork()
     for (one, other), is_whole in zip((("a", "b"), ("b", "c"), ("c", "a")), both_ways, strict=True):
         if not is_whole:
             network.blocked.add((one, other))
@@ -226,7 +226,7 @@ def test_a_transfer_gets_votes_though_the_leader_is_heard() -> None:
 
 def test_a_pre_vote_is_not_binding() -> None:
     """Thesis, section 9.6: it may be granted to any number of candidates, and nothing is saved."""
-    network = Network()
+    network = RaftNetwork()
     for sender in "bc":
         assert network.step("a", sender, PreVoteRequest(2, 1, 1)) == [PreVoteReply(2, True)]
     assert network.servers["a"].disk.hard_state == HardState(1)
@@ -236,7 +236,7 @@ def test_a_pre_vote_is_not_binding() -> None:
 
 def test_a_pre_candidate_counts_only_pre_votes_for_the_next_term() -> None:
     """Thesis, section 9.6."""
-    network = Network()
+    network = RaftNetwork()
     network.isolate("a")
     network.tick("a", count=LONG_ELECTION_TICKS)
     raft = network["a"]
@@ -278,7 +278,7 @@ def test_a_lost_link_to_a_leader_that_others_hear_changes_nothing() -> None:
 
 def test_a_leader_is_elected_after_split_votes() -> None:
     """Paper, section 5.2: the timeouts are random."""
-    network = Network("abcd")
+    network = RaftNetwork("abcd")
     for node_id in "abcd":
         network[node_id].step("", TimeoutNow(1))
     network.settle()
@@ -288,7 +288,7 @@ def test_a_leader_is_elected_after_split_votes() -> None:
 
 def test_stale_leaders_and_candidates_learn_the_new_term_from_a_reply_and_other_old_messages_are_ignored() -> None:
     """Paper, section 5.1."""
-    network = Network()
+    network = RaftNetwork()
     give_log(network, "a", 7)
     assert network.step("a", "b", VoteRequest(3, 9, 3)) == [VoteReply(7, False)]
     assert network.step("a", "b", AppendEntries(3, 4, 3, (), 0)) == [AppendReply(7, False, 4)]
@@ -299,7 +299,7 @@ def test_stale_leaders_and_candidates_learn_the_new_term_from_a_reply_and_other_
 
 def test_a_rejected_pre_vote_brings_the_newer_term() -> None:
     """Paper, section 5.1."""
-    network = Network()
+    network = RaftNetwork()
     network.step("a", "b", PreVoteReply(8, False))
     assert network["a"].current_term == 8
 
@@ -323,7 +323,7 @@ def test_replies_for_an_earlier_role_are_ignored() -> None:
 
 def test_a_server_votes_once_in_a_term_and_repeats_the_same_reply() -> None:
     """Paper, section 5.2."""
-    network = Network()
+    network = RaftNetwork()
     assert network.step("a", "b", VoteRequest(2, 1, 1)) == [VoteReply(2, True)]
     assert network.step("a", "b", VoteRequest(2, 1, 1)) == [VoteReply(2, True)]
     network["c"].step("", TimeoutNow(1))
@@ -333,7 +333,7 @@ def test_a_server_votes_once_in_a_term_and_repeats_the_same_reply() -> None:
 
 def test_the_only_voter_leads_after_one_tick() -> None:
     """No other server could lead, so there is nothing to wait for."""
-    network = Network("a")
+    network = RaftNetwork("a")
     network.tick()
     assert network.leader is network["a"]
     network.restart("a")
@@ -366,7 +366,7 @@ def test_an_install_snapshot_of_an_older_term_gets_a_reply_with_the_new_term() -
 
 def test_a_server_that_is_told_of_its_removal_starts_no_election_but_still_votes() -> None:
     """Thesis, section 4.2.3: a removed server must not disturb the others. But the message may be wrong, and its vote needed."""
-    network = Network("ab")
+    network = RaftNetwork("ab")
     assert network["b"].removal_claimed(2)
     network.tick("b", count=3 * LONG_ELECTION_TICKS)
     assert network["b"].role is Role.FOLLOWER and network["b"].current_term == 1

@@ -19,12 +19,12 @@ from minicloud.raft.messages import (
     VoteRequest,
 )
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Network, entries_of, voters
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, RaftNetwork, entries_of, voters
 
 
-def follower(*terms: int, current_term: int | None = None, voted_for: str = "") -> Network:
+def follower(*terms: int, current_term: int | None = None, voted_for: str = "") -> RaftNetwork:
     """Return one server of a cluster of three, whose log has entries of these terms after the first one."""
-    network = Network("a")
+    network = RaftNetwork("a")
     disk = network.servers["a"].disk
     disk.entries = [Entry(1, 1, kind=EntryKind.CONFIGURATION, configuration=voters("abc"))]
     disk.entries += [Entry(term, index, data=b"%d" % index) for index, term in enumerate(terms, start=2)]
@@ -37,12 +37,12 @@ def entries(first_index: int, *terms: int) -> tuple[Entry, ...]:
     return tuple(Entry(term, index, data=b"%d" % index) for index, term in enumerate(terms, start=first_index))
 
 
-def reply_to(network: Network, message: Message, sender: str = "b") -> Message:
+def reply_to(network: RaftNetwork, message: Message, sender: str = "b") -> Message:
     (reply,) = network.step("a", sender, message)
     return reply
 
 
-def terms(network: Network) -> list[int]:
+def terms(network: RaftNetwork) -> list[int]:
     return [entry.term for entry in network.servers["a"].disk.entries]
 
 
@@ -81,7 +81,7 @@ def test_commit_index_and_last_applied_start_at_zero() -> None:
 
 def test_a_new_leader_starts_with_next_index_after_its_log_and_match_index_zero() -> None:
     """Volatile state on leaders: "reinitialized after election"."""
-    network = Network()
+    network = RaftNetwork()
     network.holding = lambda packet: isinstance(packet.message, AppendEntries)
     leader = network.elect("a")
     assert {(p.next_index, p.match_index) for p in leader.progress.values()} == {(2, 0)}
@@ -177,7 +177,7 @@ def test_a_message_of_a_newer_term_makes_any_server_a_follower(message: Message)
 
 def test_a_leader_that_learns_of_a_newer_term_steps_down() -> None:
     """All servers."""
-    network = Network()
+    network = RaftNetwork()
     leader = network.elect("a")
     network.step("a", "b", HeartbeatReply(leader.current_term + 1, 0))
     assert leader.role is Role.FOLLOWER and leader.leader_id is None
@@ -188,7 +188,7 @@ def test_a_leader_that_learns_of_a_newer_term_steps_down() -> None:
 
 def test_a_follower_that_hears_no_leader_starts_an_election() -> None:
     """Followers: "If election timeout elapses without receiving AppendEntries … or granting vote"."""
-    network = Network()
+    network = RaftNetwork()
     ticks = network.wait_for_leader()
     assert ELECTION_TICKS <= ticks <= LONG_ELECTION_TICKS
 
@@ -207,7 +207,7 @@ def test_a_heartbeat_or_a_granted_vote_delays_the_election() -> None:
 
 def test_a_candidate_starts_a_new_term_votes_for_itself_and_requests_all_votes() -> None:
     """Candidates: on conversion. Its own vote is on disk before the requests are sent."""
-    network = Network()
+    network = RaftNetwork()
     network.holding = lambda packet: isinstance(packet.message, VoteRequest)
     network.tick("a", count=LONG_ELECTION_TICKS)
     assert network.servers["a"].disk.hard_state == HardState(2, "a")
@@ -219,7 +219,7 @@ def test_a_candidate_starts_a_new_term_votes_for_itself_and_requests_all_votes()
 
 def test_a_majority_of_votes_elects_the_leader() -> None:
     """Candidates: two of five are too few, three are enough. Repeated votes count once."""
-    network = Network("abcde")
+    network = RaftNetwork("abcde")
     network.holding = lambda packet: isinstance(packet.message, VoteRequest)
     network.tick("a", count=LONG_ELECTION_TICKS)
     for _ in range(3):
@@ -232,7 +232,7 @@ def test_a_majority_of_votes_elects_the_leader() -> None:
 
 def test_a_candidate_follows_the_leader_of_its_term() -> None:
     """Candidates: "If AppendEntries RPC received from new leader"."""
-    network = Network()
+    network = RaftNetwork()
     network.holding = lambda packet: isinstance(packet.message, VoteRequest)
     network.tick("a", count=LONG_ELECTION_TICKS)
     network.step("a", "b", AppendEntries(2, 1, 1, (), 0))
@@ -241,7 +241,7 @@ def test_a_candidate_follows_the_leader_of_its_term() -> None:
 
 def test_a_candidate_that_times_out_starts_another_election() -> None:
     """Candidates: "If election timeout elapses: start new election", after a pre-vote."""
-    network = Network()
+    network = RaftNetwork()
     network.holding = lambda packet: isinstance(packet.message, VoteReply)
     network.tick("a", count=LONG_ELECTION_TICKS)
     assert (network["a"].role, network["a"].current_term) == (Role.CANDIDATE, 2)
@@ -254,7 +254,7 @@ def test_a_candidate_that_times_out_starts_another_election() -> None:
 
 def test_a_leader_sends_heartbeats_at_once_and_while_idle() -> None:
     """Leaders: "Upon election … repeat during idle periods to prevent election timeouts"."""
-    network = Network()
+    network = RaftNetwork()
     leader = network.elect("a")
     assert all(network[node_id].leader_id == "a" for node_id in "bc")
     for _ in range(5 * LONG_ELECTION_TICKS):
@@ -264,7 +264,7 @@ def test_a_leader_sends_heartbeats_at_once_and_while_idle() -> None:
 
 def test_a_leader_appends_and_applies_a_command() -> None:
     """Leaders: "If command received from client"."""
-    network = Network()
+    network = RaftNetwork()
     network.elect("a")
     index, term = network["a"].propose([b"x"])
     assert (index, term) == (3, 2)
@@ -276,7 +276,7 @@ def test_a_leader_appends_and_applies_a_command() -> None:
 
 def test_a_leader_sends_missing_entries_until_the_follower_has_all() -> None:
     """Leaders: "If last log index ≥ nextIndex", and "If successful"."""
-    network = Network()
+    network = RaftNetwork()
     leader = network.elect("a")
     network.isolate("c")
     for number in range(20):
@@ -289,7 +289,7 @@ def test_a_leader_sends_missing_entries_until_the_follower_has_all() -> None:
 
 def test_a_leader_goes_back_if_a_follower_rejects_an_append() -> None:
     """Leaders: "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry"."""
-    network = Network()
+    network = RaftNetwork()
     network.elect("a")
     network.isolate("a")
     for number in range(5):
@@ -304,7 +304,7 @@ def test_a_leader_goes_back_if_a_follower_rejects_an_append() -> None:
 
 def test_a_leader_commits_entries_that_a_majority_has() -> None:
     """Leaders: "a majority of matchIndex[i] ≥ N"."""
-    network = Network("abcde")
+    network = RaftNetwork("abcde")
     leader = network.elect("a")
     network.isolate("c", "d", "e")
     index = network.propose(b"x")
@@ -317,7 +317,7 @@ def test_a_leader_commits_entries_that_a_majority_has() -> None:
 
 def test_a_leader_counts_itself_only_once_the_entry_is_on_its_disk() -> None:
     """Leaders: only durable copies count (thesis, section 10.2.1)."""
-    network = Network()
+    network = RaftNetwork()
     leader = network.elect("a")
     index, term = leader.propose([b"x"])
     entry = Entry(term, index, data=b"x")
@@ -331,7 +331,7 @@ def test_a_leader_counts_itself_only_once_the_entry_is_on_its_disk() -> None:
 
 def test_a_second_leader_of_a_term_violates_the_protocol() -> None:
     """Section 5.2, figure 3: Election Safety."""
-    network = Network()
+    network = RaftNetwork()
     leader = network.elect("a")
     for message in (Heartbeat(leader.current_term, 0), AppendEntries(leader.current_term, 1, 1, (), 0)):
         with pytest.raises(ProtocolViolation):
@@ -340,7 +340,7 @@ def test_a_second_leader_of_a_term_violates_the_protocol() -> None:
 
 def test_a_single_server_leads_and_commits_alone() -> None:
     """Section 5.2: one is a majority of one."""
-    network = Network("a")
+    network = RaftNetwork("a")
     network.tick()
     assert network["a"].role is Role.LEADER
     network.write(b"x")

@@ -8,11 +8,11 @@ from minicloud.raft.entries import EntryKind
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly
 from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat, TimeoutNow
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, learner, member, voters
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Packet, RaftNetwork, learner, member, voters
 
 
-def led(node_ids: str = "abc", non_members: str = "") -> Network:
-    network = Network(node_ids, non_members=non_members)
+def led(node_ids: str = "abc", non_members: str = "") -> RaftNetwork:
+    network = RaftNetwork(node_ids, non_members=non_members)
     network.elect("a")
     network.heartbeat()
     return network
@@ -105,7 +105,7 @@ def test_an_uncommitted_configuration_counts_at_once_and_is_undone_with_its_entr
 
 def test_the_new_quorum_counts_from_the_entry_on() -> None:
     """Section 4.1: with two voters, both are needed."""
-    network = Network("a", non_members="b")
+    network = RaftNetwork("a", non_members="b")
     network.tick()
     network.isolate("b")
     index = network.change(voters("ab"))
@@ -258,7 +258,7 @@ def test_a_learner_neither_votes_nor_starts_elections() -> None:
 @pytest.mark.parametrize("sees_links_close", [False, True])
 def test_a_learner_forgets_a_dead_leader(sees_links_close: bool) -> None:
     """Otherwise it would keep redirecting clients there."""
-    network = Network("ab", non_members="c")
+    network = RaftNetwork("ab", non_members="c")
     network.elect("a")
     network.change(network["a"].configuration.with_member(learner("c")))
     network.heartbeat()
@@ -347,7 +347,7 @@ def test_a_configuration_survives_compaction_and_restart() -> None:
 
 def test_a_server_without_a_configuration_follows_any_leader() -> None:
     """Section 4.1: a new server needs no configuration to reply."""
-    network = Network("a", non_members="b")
+    network = RaftNetwork("a", non_members="b")
     (reply,) = network.step("b", "a", Heartbeat(3, 0, 7))
     assert (reply.term, reply.round) == (3, 7)
     assert network["b"].leader_id == "a" and network["b"].commit_index == 0

@@ -9,7 +9,7 @@ from minicloud.raft.errors import Rejected
 from minicloud.raft.messages import InstallSnapshot
 from minicloud.raft.progress import Mode
 from minicloud.raft.role import Role
-from tests.unit.raft.network import LONG_ELECTION_TICKS, Network, RaftServer, learner, member
+from tests.unit.raft.network import LONG_ELECTION_TICKS, RaftNetwork, RaftServer, learner, member
 
 SEEDS = 240
 SEEDS_PER_TEST = 20
@@ -23,7 +23,7 @@ class Chaos:
     """One random run."""
 
     def __init__(self, seed: int) -> None:
-        self.network = Network("abc", seed, non_members="de")
+        self.network = RaftNetwork("abc", seed, non_members="de")
         self.random = self.network.random
         self.writes = 0
         self.healed_term = self.healed_index = 0

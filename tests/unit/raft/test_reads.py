@@ -13,11 +13,11 @@ from minicloud.raft.messages import (
     ReadIndexRequest,
 )
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, learner, voters
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Packet, RaftNetwork, learner, voters
 
 
-def led(node_ids: str = "abc", non_members: str = "") -> Network:
-    network = Network(node_ids, non_members=non_members)
+def led(node_ids: str = "abc", non_members: str = "") -> RaftNetwork:
+    network = RaftNetwork(node_ids, non_members=non_members)
     network.elect("a")
     network.heartbeat()
     return network
@@ -51,7 +51,7 @@ def test_a_learner_serves_reads() -> None:
 
 def test_a_single_server_serves_reads_alone() -> None:
     """Thesis, section 6.4: one is a majority of one."""
-    network = Network("a")
+    network = RaftNetwork("a")
     network.tick()
     read = network.read("a")
     assert read in network.servers["a"].reads_done
@@ -72,7 +72,7 @@ def test_one_round_serves_all_waiting_reads_and_later_reads_wait_for_the_next() 
     assert list(network.servers["a"].reads_done) == [first, *others]
 
 
-def asked_for_a_read(network: Network) -> list[str]:
+def asked_for_a_read(network: RaftNetwork) -> list[str]:
     """Read on the leader, and return the nodes that it has asked."""
     before = len(network.sent)
     read = network.read("a")
@@ -275,7 +275,7 @@ def test_reads_are_served_if_a_majority_of_the_remaining_voters_had_confirmed() 
     assert read in network.servers["a"].reads_done
 
 
-def needs_a_round(network: Network, node_id: str) -> bool:
+def needs_a_round(network: RaftNetwork, node_id: str) -> bool:
     """Read on a follower, and return whether the leader has asked anybody else."""
     before = network["a"].reads.round
     read = network.read(node_id)

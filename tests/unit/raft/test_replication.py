@@ -14,11 +14,11 @@ from minicloud.raft.progress import Mode
 from minicloud.raft.reads import AWAITING_TICKS
 from minicloud.raft.replication import BUSY_COMMITS
 from minicloud.raft.settings import RaftSettings
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Network, Packet, entries_of
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Packet, RaftNetwork, entries_of
 
 
-def led(node_ids: str = "abc", seed: int = 0) -> Network:
-    network = Network(node_ids, seed)
+def led(node_ids: str = "abc", seed: int = 0) -> RaftNetwork:
+    network = RaftNetwork(node_ids, seed)
     network.elect("a")
     network.heartbeat()
     return network
@@ -97,7 +97,7 @@ def test_a_heartbeat_commits_only_entries_that_the_follower_has() -> None:
 
 def test_an_append_commits_only_entries_that_it_verifies() -> None:
     """Paper, figure 2, step 5: later entries of another leader stay uncommitted."""
-    network = Network()
+    network = RaftNetwork()
     disk = network.servers["a"].disk
     disk.entries += [Entry(2, 2, data=b"good"), Entry(2, 3, data=b"bad"), Entry(2, 4, data=b"bad")]
     disk.hard_state = HardState(2)
@@ -110,7 +110,7 @@ def test_an_append_commits_only_entries_that_it_verifies() -> None:
 
 def test_a_leader_goes_back_one_term_at_a_time() -> None:
     """Paper, end of section 5.3: one exchange for each conflicting term, not for each entry."""
-    network = Network()
+    network = RaftNetwork()
     for node_id, terms in (("a", [2] * 20 + [6]), ("b", [2] * 5 + [3] * 30), ("c", [2] * 5 + [3] * 30)):
         disk = network.servers[node_id].disk
         disk.entries = disk.entries[:1] + [Entry(t, i, data=b"%d" % t) for i, t in enumerate(terms, start=2)]
@@ -362,7 +362,7 @@ def test_a_follower_that_lags_far_behind_gets_its_entries_a_few_at_a_time() -> N
     assert counts == [MAX_BATCH_ENTRIES] * 8
 
 
-def write_in_a_loop(network: Network, count: int = 3 * BUSY_COMMITS) -> list[int]:
+def write_in_a_loop(network: RaftNetwork, count: int = 3 * BUSY_COMMITS) -> list[int]:
     """Commit entries one by one within a tick. Return how many of them each follower does not know to be committed."""
     for _ in range(count):
         index = network.propose(b"x")

@@ -5,20 +5,20 @@ from __future__ import annotations
 from minicloud.raft.entries import Entry, SnapshotMeta
 from minicloud.raft.messages import AppendEntries, AppendReply, InstallSnapshot, InstallSnapshotReply
 from minicloud.raft.progress import Mode
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, voters
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Packet, RaftNetwork, voters
 
 
 def is_snapshot(packet: Packet) -> bool:
     return isinstance(packet.message, InstallSnapshot)
 
 
-def led(node_ids: str = "abc") -> Network:
-    network = Network(node_ids)
+def led(node_ids: str = "abc") -> RaftNetwork:
+    network = RaftNetwork(node_ids)
     network.elect("a")
     return network
 
 
-def lagging_follower() -> Network:
+def lagging_follower() -> RaftNetwork:
     """Return a cluster whose leader has compacted entries that ``c`` missed."""
     network = led()
     network.isolate("c")
@@ -28,7 +28,7 @@ def lagging_follower() -> Network:
     return network
 
 
-def catch_up(network: Network, limit: int = 4 * LONG_ELECTION_TICKS) -> None:
+def catch_up(network: RaftNetwork, limit: int = 4 * LONG_ELECTION_TICKS) -> None:
     leader = network.elected()
     network.wait_for(lambda: leader.progress["c"].match_index == leader.log.last_index, limit)
     network.heartbeat()

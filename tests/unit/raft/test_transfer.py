@@ -9,11 +9,11 @@ from minicloud.raft.entries import Entry, EntryKind
 from minicloud.raft.errors import LeaderOnly, Rejected, TransferPending
 from minicloud.raft.messages import AppendEntries, AppendReply, TimeoutNow, VoteRequest
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, Network, learner, voters
+from tests.unit.raft.network import ELECTION_TICKS, RaftNetwork, learner, voters
 
 
-def led(node_ids: str = "abc", non_members: str = "") -> Network:
-    network = Network(node_ids, non_members=non_members)
+def led(node_ids: str = "abc", non_members: str = "") -> RaftNetwork:
+    network = RaftNetwork(node_ids, non_members=non_members)
     network.elect("a")
     network.heartbeat()
     return network
@@ -101,7 +101,7 @@ def test_a_transfer_to_a_server_that_cannot_lead_is_rejected() -> None:
             network["a"].transfer_leadership(target)
     with pytest.raises(LeaderOnly):
         network["b"].transfer_leadership("c")
-    alone = Network("a")
+    alone = RaftNetwork("a")
     alone.tick()
     with pytest.raises(Rejected, match="No other voter"):
         alone["a"].transfer_leadership(None)

@@ -15,7 +15,7 @@ from tests.support.cluster import Node, nodes_in
 from tests.support.processes import CLOUDCTL, TOP, begin
 
 
-class Reactor(ReactorBase):
+class NeverWaitingReactor(ReactorBase):
     """A real reactor that never waits. Tests set its clocks."""
 
     def installWaker(self) -> None:
@@ -34,7 +34,7 @@ class ManualClock:
 
 
 def test_a_step_of_the_wall_clock_does_not_affect_timers() -> None:
-    reactor, wall, monotonic = Reactor(), ManualClock(1_000_000.0), ManualClock(5.0)
+    reactor, wall, monotonic = NeverWaitingReactor(), ManualClock(1_000_000.0), ManualClock(5.0)
     vars(reactor)["seconds"] = wall
     make_monotonic(reactor, monotonic)
     fired: list[str] = []
@@ -54,7 +54,7 @@ def test_a_step_of_the_wall_clock_does_not_affect_timers() -> None:
 
 def test_existing_timers_keep_their_remaining_time() -> None:
     for monotonic_start in (5.0, 9_000_000.0):
-        reactor, wall, monotonic = Reactor(), ManualClock(1_000_000.0), ManualClock(monotonic_start)
+        reactor, wall, monotonic = NeverWaitingReactor(), ManualClock(1_000_000.0), ManualClock(monotonic_start)
         vars(reactor)["seconds"] = wall
         fired: list[str] = []
         reactor.callLater(10, fired.append, "later")

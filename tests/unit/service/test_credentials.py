@@ -22,7 +22,7 @@ from tests.support.mounted_secret import mount
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 
 
-class Watched:
+class WatchedCredentials:
     """The credentials of node1."""
 
     def __init__(self, now: datetime = NOW, **settings) -> None:
@@ -45,7 +45,7 @@ def file(tmp_path: Path) -> Path:
 
 
 def test_a_change_is_noticed_although_size_and_time_are_the_same(file: Path) -> None:
-    node, before = Watched(cluster_secret_file=file), file.stat()
+    node, before = WatchedCredentials(cluster_secret_file=file), file.stat()
     assert node.wait() == []
     file.write_text("new-value\n")
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
@@ -56,7 +56,7 @@ def test_a_change_is_noticed_although_size_and_time_are_the_same(file: Path) -> 
 
 @pytest.mark.thorough
 def test_each_token_gives_a_secret_if_none_is_set(file: Path) -> None:
-    node = Watched(auth_token_file=file)
+    node = WatchedCredentials(auth_token_file=file)
     file.write_text("a\nb\n")
     node.wait()
     assert node.credentials.secrets[1:] == (secret_from_token("b"),)
@@ -65,14 +65,14 @@ def test_each_token_gives_a_secret_if_none_is_set(file: Path) -> None:
 @pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege there")
 def test_a_swapped_symbolic_link_is_followed(tmp_path: Path) -> None:
     mount(tmp_path, token="old")
-    node = Watched(auth_token_file=tmp_path / "token")
+    node = WatchedCredentials(auth_token_file=tmp_path / "token")
     mount(tmp_path, token="new")
     node.wait()
     assert node.credentials.tokens == ("new",)
 
 
 def test_a_file_that_is_being_written_is_not_used(file: Path) -> None:
-    node = Watched(auth_token_file=file)
+    node = WatchedCredentials(auth_token_file=file)
     for text in ("n", "ne", "new"):
         file.write_text(text)
         node.wait(steps=1)
@@ -81,7 +81,7 @@ def test_a_file_that_is_being_written_is_not_used(file: Path) -> None:
 
 @pytest.mark.parametrize("content", [None, b"", b"not a token", b"\xff"])
 def test_a_bad_file_is_reported_once_and_changes_nothing(file: Path, content: bytes | None) -> None:
-    node = Watched(auth_token_file=file)
+    node = WatchedCredentials(auth_token_file=file)
     file.unlink() if content is None else file.write_bytes(content)
     (line,) = node.wait(RETRY_S, 5)
     assert line.startswith("auth_token_file: ")
@@ -92,7 +92,7 @@ def test_a_bad_file_is_reported_once_and_changes_nothing(file: Path, content: by
     assert (node.changes, node.credentials.failures()) == ([], {"auth_token_file": False})
 
 
-class Certified(Watched):
+class Certified(WatchedCredentials):
     """With one certificate, for HTTPS or for peers."""
 
     def __init__(self, folder: Path, prefix: str, now: datetime = NOW, **issue) -> None:
@@ -189,7 +189,7 @@ def test_a_certificate_without_the_advertised_host_is_reported_until_it_is_repla
     cert, key = authority.issue("old.example")
     tls = TlsSettings(cert=cert, key=key, ca=authority.file)
     with capturedLogs() as events:
-        node = Watched(tls=tls, advertise_addr=Address("new.example", 9001))
+        node = WatchedCredentials(tls=tls, advertise_addr=Address("new.example", 9001))
     (line,) = map(formatEvent, events)
     (flaw,) = node.credentials.certificate_flaws()
     for text in (line, flaw):

@@ -7,7 +7,7 @@ import pytest
 from minicloud.service.process import EndingSignals
 
 
-class Reactor:
+class ThreadCallQueue:
     """Keeps calls from threads until ``turn`` runs them."""
 
     def __init__(self) -> None:
@@ -24,7 +24,7 @@ class Reactor:
 
 class SignalledNode:
     def __init__(self) -> None:
-        self.reactor = Reactor()
+        self.reactor = ThreadCallQueue()
         self.stops = 0
         self.statuses: list[int] = []
         self.signals = EndingSignals(self.reactor, self._stop, self.statuses.append)

@@ -12,7 +12,7 @@ HOSTS = ["[::1]", "[fe80::1%eth0]", "project_node-1", "node1"]
 
 @pytest.fixture(params=HOSTS)
 def world(request, monkeypatch):
-    class Cluster(StandInCluster):
+    class ClusterWithLeaderAtHost(StandInCluster):
         def __init__(self):
             super().__init__()
             self.leader = evolve(self.members[0], http_addr=f"{request.param}:9001")
@@ -20,7 +20,7 @@ def world(request, monkeypatch):
             self.configuration = self.committed_configuration = Configuration(self.members)
             self.nodes = {member.node_id: StandInNode(self, member) for member in self.members}
 
-    monkeypatch.setattr(worlds, "StandInCluster", Cluster)
+    monkeypatch.setattr(worlds, "StandInCluster", ClusterWithLeaderAtHost)
     scripted = worlds.ScriptedWorld(forward_writes=True)
     # Connections use the host without brackets.
     scripted.network.servers[f"{request.param.strip('[]')}:9001"] = scripted.servers["node1"]

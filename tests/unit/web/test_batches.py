@@ -25,7 +25,7 @@ PROOF = "ours"
 LEADER_ADDR = "127.0.0.1:9001"
 
 
-class Write(NamedTuple):
+class WriteRequest(NamedTuple):
     method: str
     target: str
     headers: dict = {}
@@ -33,11 +33,11 @@ class Write(NamedTuple):
 
 
 def puts(count, query=""):
-    return [Write("PUT", f"/kv/k{number}{query}") for number in range(count)]
+    return [WriteRequest("PUT", f"/kv/k{number}{query}") for number in range(count)]
 
 
 def transaction(headers, *operations):
-    return Write("POST", "/txn", headers | JSON, json.dumps({"then": operations}).encode())
+    return WriteRequest("POST", "/txn", headers | JSON, json.dumps({"then": operations}).encode())
 
 
 def send_in_one_turn(world, writes, headers_of_first=()):
@@ -86,14 +86,14 @@ def test_each_write_has_its_own_token_author_note_and_idempotency_key(guarded):
     settle(guarded.cluster)
     once = {"Idempotency-Key": "the same"}
     writes = [
-        Write("PUT", "/kv/shop/a", shop | {"Minicloud-Note": "of the shop"}, b"1"),
-        Write("PUT", "/kv/bank/a", bank, b"2"),
-        Write("POST", "/kv/shop/count?add=1", shop | once),
-        Write("POST", "/kv/shop/count?add=1", shop | once),
-        Write("POST", "/kv/bank/count?add=5", bank | once),
-        Write("PUT", "/v1/kv/bank/b", {"X-Consul-Token": bank["Authorization"].split()[1]}, b"3"),
+        WriteRequest("PUT", "/kv/shop/a", shop | {"Minicloud-Note": "of the shop"}, b"1"),
+        WriteRequest("PUT", "/kv/bank/a", bank, b"2"),
+        WriteRequest("POST", "/kv/shop/count?add=1", shop | once),
+        WriteRequest("POST", "/kv/shop/count?add=1", shop | once),
+        WriteRequest("POST", "/kv/bank/count?add=5", bank | once),
+        WriteRequest("PUT", "/v1/kv/bank/b", {"X-Consul-Token": bank["Authorization"].split()[1]}, b"3"),
         transaction(shop, {"put": {"key": "shop/b", "value": "4"}}),
-        Write("PUT", "/kv/root", BEARER, b"5"),
+        WriteRequest("PUT", "/kv/root", BEARER, b"5"),
     ]
     assert [response.code for response in together(guarded, writes, BEARER)] == [200] * len(writes)
     assert batch_statuses(guarded) == [200]
@@ -114,13 +114,13 @@ def test_a_write_gets_the_same_response_in_a_batch_as_alone(forwarding):
     """These writes change nothing, or are repeated with their Idempotency-Key."""
     forwarding.put("text", b"no number")
     writes = [
-        Write("PUT", "/kv/a/../%D0%BA//%2F;b", {"Idempotency-Key": "1"}, bytes(range(256))),
-        Write("DELETE", "/kv/absent", {"Idempotency-Key": "2"}, b""),
-        Write("PUT", "/kv/text", {"If-None-Match": "*"}),
-        Write("POST", "/kv/text?add=1"),
-        Write("PUT", "/kv/leased?lease=1"),
-        Write("PUT", "/kv/fenced?fence=lock:1"),
-        Write("PUT", "/v1/kv/text?cas=1"),
+        WriteRequest("PUT", "/kv/a/../%D0%BA//%2F;b", {"Idempotency-Key": "1"}, bytes(range(256))),
+        WriteRequest("DELETE", "/kv/absent", {"Idempotency-Key": "2"}, b""),
+        WriteRequest("PUT", "/kv/text", {"If-None-Match": "*"}),
+        WriteRequest("POST", "/kv/text?add=1"),
+        WriteRequest("PUT", "/kv/leased?lease=1"),
+        WriteRequest("PUT", "/kv/fenced?fence=lock:1"),
+        WriteRequest("PUT", "/v1/kv/text?cas=1"),
         transaction({"Idempotency-Key": "3"}, {"put": {"key": "b", "value": "1"}}),
         transaction({}, {"add": {"key": "text"}}),
     ]
@@ -139,7 +139,7 @@ def test_a_write_gets_the_same_response_in_a_batch_as_alone(forwarding):
 
 
 def test_each_write_is_counted_under_its_own_route_on_both_nodes(forwarding):
-    together(forwarding, [*puts(2), Write("DELETE", "/kv/first", {"If-Match": '"1"'})])
+    together(forwarding, [*puts(2), WriteRequest("DELETE", "/kv/first", {"If-Match": '"1"'})])
     assert Counter(labels[:3] for labels in forwarding.counts.requests) == {
         ("PUT", "/kv/{key}", 200): 2 * 3,
         ("DELETE", "/kv/{key}", 412): 2,
@@ -151,13 +151,17 @@ def test_each_write_is_counted_under_its_own_route_on_both_nodes(forwarding):
 def test_the_leader_applies_its_own_limit_to_each_value(forwarding):
     site = forwarding.servers[forwarding.id_of("leader")].application
     site.settings = evolve(site.settings, max_value_bytes=3)
-    large, small = together(forwarding, [Write("PUT", "/kv/a", body=b"1234"), Write("PUT", "/kv/b", body=b"123")])
+    large, small = together(
+        forwarding, [WriteRequest("PUT", "/kv/a", body=b"1234"), WriteRequest("PUT", "/kv/b", body=b"123")]
+    )
     assert (large.problem, small.code, batch_statuses(forwarding)) == ("value_too_large", 200, [200])
 
 
 def test_a_bug_in_one_write_is_logged_with_its_id_and_does_not_fail_the_others(scripted, logged):
     scripted.leader.script += [Deferred(), "not a step"]
-    broken, other = together(scripted, [Write("PUT", "/kv/a", {"X-Request-ID": "mine"}), Write("PUT", "/kv/b")])
+    broken, other = together(
+        scripted, [WriteRequest("PUT", "/kv/a", {"X-Request-ID": "mine"}), WriteRequest("PUT", "/kv/b")]
+    )
     assert (broken.problem, other.code) == ("internal_error", 200)
     assert [event["request_id"] for event in logged if "request_id" in event] == ["mine"]
 
@@ -216,7 +220,7 @@ def test_a_batch_has_a_limited_number_of_writes(scripted):
 
 def test_the_largest_writes_fill_one_batch(scripted):
     target = "/kv/" + "%61" * 1000
-    write = Write("PUT", target, {"Accept": "a" * (LIGHT_BYTES - len(target) - 20)}, bytes(SMALL_BODY_BYTES))
+    write = WriteRequest("PUT", target, {"Accept": "a" * (LIGHT_BYTES - len(target) - 20)}, bytes(SMALL_BODY_BYTES))
     assert {response.code for response in together(scripted, [write] * MAX_BATCH_WRITES)} == {200}
     assert batch_statuses(scripted) == [200]
 
@@ -228,14 +232,14 @@ def test_only_writes_with_the_same_timeout_go_together(scripted):
 
 
 ALONE = {
-    "a large value": Write("PUT", "/kv/a", body=bytes(SMALL_BODY_BYTES + 1)),
-    "a large head": Write("PUT", "/kv/a", {"Accept": "a" * LIGHT_BYTES}),
-    "the renewal of a lock": Write("PUT", "/kv/lock?fence=lock:1"),
-    "the renewal of a lease": Write("PUT", "/leases/1", body=b""),
-    "a wait for a lock": Write("POST", "/locks/a?ttl=1s&wait=1ms"),
+    "a large value": WriteRequest("PUT", "/kv/a", body=bytes(SMALL_BODY_BYTES + 1)),
+    "a large head": WriteRequest("PUT", "/kv/a", {"Accept": "a" * LIGHT_BYTES}),
+    "the renewal of a lock": WriteRequest("PUT", "/kv/lock?fence=lock:1"),
+    "the renewal of a lease": WriteRequest("PUT", "/leases/1", body=b""),
+    "a wait for a lock": WriteRequest("POST", "/locks/a?ttl=1s&wait=1ms"),
     "a transaction that reads": transaction({}, {"get": {"key": "a"}}),
-    "the deletion of a prefix": Write("DELETE", "/kv?prefix=a", body=b""),
-    "the same in Consul's API": Write("DELETE", "/v1/kv/a?recurse", body=b""),
+    "the deletion of a prefix": WriteRequest("DELETE", "/kv?prefix=a", body=b""),
+    "the same in Consul's API": WriteRequest("DELETE", "/v1/kv/a?recurse", body=b""),
 }
 
 
@@ -322,7 +326,7 @@ def test_a_follower_that_was_paused_does_not_send_refused_writes_again(scripted,
 
 def test_if_a_batch_is_lost_each_outcome_is_unknown_and_nothing_is_sent_again(scripted):
     scripted.leader.script += [Deferred() for _ in range(3)]
-    connections = send_in_one_turn(scripted, [Write("POST", "/kv/a?add=1"), Write("PUT", "/v1/kv/b")])
+    connections = send_in_one_turn(scripted, [WriteRequest("POST", "/kv/a?add=1"), WriteRequest("PUT", "/v1/kv/b")])
     pump(scripted)
     _first, (_address, link_of_batch) = scripted.network.links
     link_of_batch.serverIO.loseConnection()
@@ -351,7 +355,7 @@ def test_the_writes_of_a_batch_are_not_forwarded_a_second_time(scripted):
 
 def test_writes_succeed_while_the_members_have_different_secrets(guarded):
     guarded.servers[guarded.id_of("leader")].application.use_secrets([TOKEN], ["newer"])
-    responses = together(guarded, [Write("POST", "/kv/a?add=1", BEARER)] * 2, BEARER)
+    responses = together(guarded, [WriteRequest("POST", "/kv/a?add=1", BEARER)] * 2, BEARER)
     assert [response.code for response in responses] == [200, 200]
     assert (guarded.value("a"), batch_statuses(guarded)) == (b"2", [403])
 

@@ -16,7 +16,7 @@ import pytest
 from minicloud.cli.formats.files import open_output
 from minicloud.client.transports.uploads import PIECE_BYTES
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal, answer, pipe_in
+from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal, answer, pipe_in
 from tests.unit.cli.real_routes import simulated_cluster
 
 LINES = (
@@ -236,7 +236,7 @@ def test_a_restore_in_a_script_needs_the_option_yes(
 
 
 def test_progress_is_shown_on_a_terminal(
-    network: Network, cloudctl: Cloudctl, file: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
+    network: Network, cloudctl: Cloudctl, file: Path, terminal: RecordingTerminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stderr", terminal)
     network.serve(SERVER, RESTORED, COUNT, raw(200, BACKUP))

@@ -89,14 +89,14 @@ def test_get_writes_the_exact_bytes(network: Network, cloudctl: Cloudctl) -> Non
 
 
 def test_get_adds_a_newline_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
-    class Terminal:
+    class BinaryTerminal:
         def __init__(self) -> None:
             self.buffer = io.BytesIO()
 
         def isatty(self) -> bool:
             return True
 
-    terminal = Terminal()
+    terminal = BinaryTerminal()
     monkeypatch.setattr("sys.stdout", terminal)
     output.write_bytes(b"bar")
     output.write_bytes(b"line\n")

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from tests.support.scripted_servers import Network, document, found, problem, silence
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
 from tests.unit.cli.pages import item, page
 
 
@@ -80,7 +80,7 @@ def test_a_table_shows_the_beginning_of_a_long_value(network: Network, cloudctl:
 
 
 def test_a_terminal_shows_the_number_of_keys_and_whether_there_are_more(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal
 ) -> None:
     network.serve(SERVER, page(item("a"), item("b\u202e"), then="1"))
     done = cloudctl("list", "--limit", "2", on=terminal)
@@ -89,7 +89,7 @@ def test_a_terminal_shows_the_number_of_keys_and_whether_there_are_more(
     assert done.err == "2 keys; there are more.\n"
 
 
-def test_the_count_has_singular_and_plural(network: Network, cloudctl: Cloudctl, terminal: Terminal) -> None:
+def test_the_count_has_singular_and_plural(network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal) -> None:
     network.serve(SERVER, page(item("a")), page(item("a"), item("ab")))
     assert cloudctl("list", "a", on=terminal).err == "1 key begins with a.\n"
     assert cloudctl("list", "a", on=terminal).err == "2 keys begin with a.\n"

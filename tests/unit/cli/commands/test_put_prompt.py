@@ -7,7 +7,7 @@ import pytest
 from tests.support.person import CTRL_D, Person
 from tests.support.ports import free_ports
 from tests.support.scripted_servers import Network
-from tests.unit.cli.in_process import Cloudctl, Terminal, pipe_in
+from tests.unit.cli.in_process import Cloudctl, RecordingTerminal, pipe_in
 from tests.unit.cli.real_routes import simulated_cluster
 
 
@@ -16,7 +16,7 @@ def test_the_answer_is_stored_as_typed(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, typed: str
 ) -> None:
     world = simulated_cluster(network, monkeypatch)
-    monkeypatch.setattr("sys.stdin", Terminal())
+    monkeypatch.setattr("sys.stdin", RecordingTerminal())
     monkeypatch.setattr("getpass.getpass", lambda question: typed)
     assert cloudctl("put", "password", "--prompt").status == 0
     assert world.value("password") == typed.encode()
@@ -28,7 +28,7 @@ def test_a_key_that_the_prompt_does_not_handle_leaves_the_old_password(
 ) -> None:
     world = simulated_cluster(network, monkeypatch)
     cloudctl("put", "password", "old")
-    monkeypatch.setattr("sys.stdin", Terminal())
+    monkeypatch.setattr("sys.stdin", RecordingTerminal())
     monkeypatch.setattr("getpass.getpass", lambda question: typed)
     refused = cloudctl("put", "password", "--prompt")
     assert (refused.status, world.value("password")) == (1, b"old")

@@ -12,7 +12,7 @@ import pytest
 
 from minicloud.cli.commands import transfers
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, problem, raw, silence
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal, pipe_in
+from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal, pipe_in
 
 LINES = b'{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n'
 COUNT = document({"count": 2})
@@ -244,7 +244,7 @@ def test_an_import_stops_when_the_lock_under_which_it_runs_is_lost(
 
 
 def test_progress_is_shown_on_a_terminal(
-    network: Network, cloudctl: Cloudctl, file: str, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
+    network: Network, cloudctl: Cloudctl, file: str, terminal: RecordingTerminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stderr", terminal)
     network.serve(SERVER, written(2), written(2), COUNT, raw(200, LINES))

@@ -9,7 +9,7 @@ from twisted.internet.task import deferLater
 
 from minicloud.cli.commands import watch
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, problem, raw, silence
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
 
 DATA = {"key": "a\u202eb", "value_base64": "/w==", "revision": 8, "previous_revision": None, "expires_in": None}
 EVENT = raw(200, f"event: put\nid: 8\ndata: {json.dumps(DATA)}\n\n".encode())
@@ -23,7 +23,9 @@ def test_each_change_is_a_line_of_json(network: Network, cloudctl: Cloudctl) -> 
     assert network.seen[0].headers["last-event-id"] == "7"
 
 
-def test_control_characters_are_escaped_on_a_terminal(network: Network, cloudctl: Cloudctl, terminal: Terminal) -> None:
+def test_control_characters_are_escaped_on_a_terminal(
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal
+) -> None:
     network.serve(SERVER, EVENT, always=silence)
     cloudctl("watch", on=terminal, interrupted_after_s=0.2)
     assert terminal.getvalue() == "put\ta\\u202eb\t\\xff\n"

@@ -9,7 +9,7 @@ import pytest
 from minicloud.cli.display.diffs import DiffRenderer
 from minicloud.cli.display.masks import Masks
 from minicloud.client import KeyChange
-from tests.unit.cli.in_process import Terminal
+from tests.unit.cli.in_process import RecordingTerminal
 from tests.unit.cli.real_routes import simulated_cluster
 
 REMARK = "Secrets are masked. To see them, add --show-secrets."
@@ -39,7 +39,7 @@ def first(network, monkeypatch, tmp_path):
 def test_a_terminal_masks_by_default_and_a_pipe_on_request(cloudctl, first, terminal, command):
     for output in ([], ["--full"], ["-o", "plain"], ["-o", "json"]):
         words = [*command.format(first=first).split(), *output]
-        masked, shown = Terminal(), Terminal()
+        masked, shown = RecordingTerminal(), RecordingTerminal()
         assert REMARK in cloudctl(*words, on=masked).err
         assert REMARK not in cloudctl(*words, "--show-secrets", on=shown).err
         piped = cloudctl(*words)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.scripted_servers import Network, document, member, members
 from tests.unit.cli.bench_server import BenchServer
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
 from tests.unit.cli.pages import item, page
 
 LISTED = members(
@@ -20,12 +20,12 @@ UP = "\x1b[1A"
 """Moves the cursor up a line."""
 
 
-def lines(terminal: Terminal) -> list[str]:
+def lines(terminal: RecordingTerminal) -> list[str]:
     """Return the lines on the terminal, without colours."""
     return re.sub(r"\x1b\[[0-9;]*m", "", terminal.getvalue()).splitlines()
 
 
-def test_members_are_a_table_with_colours(network: Network, cloudctl: Cloudctl, terminal: Terminal) -> None:
+def test_members_are_a_table_with_colours(network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal) -> None:
     network.serve(SERVER, LISTED)
     assert cloudctl("members", on=terminal).status == 0
     heading, leader, sick = terminal.getvalue().splitlines()
@@ -37,7 +37,7 @@ def test_members_are_a_table_with_colours(network: Network, cloudctl: Cloudctl, 
 
 @pytest.mark.parametrize("columns", [90, 80, 60, 45])
 def test_a_narrow_terminal_drops_columns_but_never_the_lag(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal, monkeypatch: pytest.MonkeyPatch, columns: int
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal, monkeypatch: pytest.MonkeyPatch, columns: int
 ) -> None:
     monkeypatch.setenv("COLUMNS", str(columns))
     network.serve(SERVER, LISTED)
@@ -50,7 +50,7 @@ def test_a_narrow_terminal_drops_columns_but_never_the_lag(
 
 
 def test_status_at_80_columns_keeps_the_important_columns(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), STATUS)
@@ -64,7 +64,11 @@ def test_status_at_80_columns_keeps_the_important_columns(
 
 @pytest.mark.parametrize("options", [(), ("--values",)])
 def test_a_listing_fits_80_columns_without_breaking_a_key(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
+    network: Network,
+    cloudctl: Cloudctl,
+    terminal: RecordingTerminal,
+    monkeypatch: pytest.MonkeyPatch,
+    options: tuple[str, ...],
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     keys = ["short", "a key with spaces/" * 3 + "end", "k" * 78]
@@ -79,7 +83,7 @@ def test_a_listing_fits_80_columns_without_breaking_a_key(
 
 
 def test_a_key_that_is_wider_than_the_terminal_gets_no_line_end(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal
 ) -> None:
     network.serve(SERVER, page(item("k" * 300)))
     cloudctl("list", on=terminal)
@@ -104,7 +108,9 @@ def test_a_table_can_be_written_in_an_old_code_page(
         assert cloudctl("members", "-o", form).status == 0
 
 
-def test_status_watch_updates_the_table_in_place(network: Network, cloudctl: Cloudctl, terminal: Terminal) -> None:
+def test_status_watch_updates_the_table_in_place(
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal
+) -> None:
     network.serve(SERVER, ONE, STATUS, ONE, STATUS, ONE, STATUS)
     done = cloudctl("status", "--watch", on=terminal, interrupted_after_s=2.5)
     assert (done.status, done.err) == (130, "")
@@ -117,7 +123,7 @@ def test_status_watch_updates_the_table_in_place(network: Network, cloudctl: Clo
 
 
 def test_status_watch_continues_while_the_cluster_is_unavailable(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal
 ) -> None:
     network.serve(SERVER, ONE, STATUS)
     original = network.servers[SERVER]
@@ -137,7 +143,7 @@ def test_status_watch_continues_while_the_cluster_is_unavailable(
     assert "Is a node running?" in rounds[2]
 
 
-def test_status_watch_fails_if_the_first_request_fails(cloudctl: Cloudctl, terminal: Terminal) -> None:
+def test_status_watch_fails_if_the_first_request_fails(cloudctl: Cloudctl, terminal: RecordingTerminal) -> None:
     assert cloudctl("status", "--watch", on=terminal).status == 5
 
 
@@ -151,7 +157,7 @@ def test_status_watch_writes_tables_one_after_the_other_to_a_file(network: Netwo
 
 
 def test_status_watch_writes_one_line_of_json_each_time(
-    network: Network, cloudctl: Cloudctl, terminal: Terminal
+    network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal
 ) -> None:
     network.serve(SERVER, ONE, STATUS, ONE, STATUS, always=ONE)
     cloudctl("status", "--watch", "-o", "json", "--interval", "0.5", on=terminal, interrupted_after_s=0.9)
@@ -165,8 +171,8 @@ def test_bench_shows_a_progress_bar_and_removes_it(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, encoding: str
 ) -> None:
     network.serve(SERVER, always=BenchServer())
-    stderr = Terminal()
-    monkeypatch.setattr(Terminal, "encoding", encoding)
+    stderr = RecordingTerminal()
+    monkeypatch.setattr(RecordingTerminal, "encoding", encoding)
     monkeypatch.setattr("sys.stderr", stderr)
     monkeypatch.setenv("COLUMNS", "100")
     monkeypatch.setenv("TERM", "xterm")

@@ -27,7 +27,7 @@ NAMES_ROLLBACK = (
 
 
 @define
-class Scene:
+class RestartScene:
     """A cluster with the setting ``shop/host``, and a program that is only imagined."""
 
     network: Network
@@ -60,15 +60,15 @@ class Scene:
 
 
 @pytest.fixture
-def scene(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> Scene:
+def scene(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> RestartScene:
     simulated_cluster(network, monkeypatch)
-    scene = Scene(network, cloudctl, network.client(SERVER))
+    scene = RestartScene(network, cloudctl, network.client(SERVER))
     network.result(scene.kv.put("shop/host", "db0"))
     monkeypatch.setattr(restarting, "run_job", scene.run_job)
     return scene
 
 
-def test_a_burst_is_one_restart_which_names_the_revision_of_its_last_change(scene: Scene) -> None:
+def test_a_burst_is_one_restart_which_names_the_revision_of_its_last_change(scene: RestartScene) -> None:
     for number in range(1, 6):
         scene.at(0.5 * number, scene.kv.put, "shop/host", f"db{number}")
     scene.at(2.6, scene.kv.put, "shop/gone", "soon")
@@ -79,26 +79,26 @@ def test_a_burst_is_one_restart_which_names_the_revision_of_its_last_change(scen
     assert done.err == f"cloudctl: Restarting for revision {deleted[0].revision}. Changed: APP_HOST.\n" + NAMES_ROLLBACK
 
 
-def test_a_variable_that_is_gone_is_named_as_removed(scene: Scene) -> None:
+def test_a_variable_that_is_gone_is_named_as_removed(scene: RestartScene) -> None:
     scene.at(0.5, scene.kv.put, "shop/port", "1")
     scene.at(0.6, lambda: scene.kv.put("shop/host", "standby", ttl="1h"))
     assert "Changed: APP_PORT. Removed: APP_HOST.\n" in scene.run(3).err
 
 
-def test_a_late_failure_is_not_blamed_on_the_restart(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_late_failure_is_not_blamed_on_the_restart(scene: RestartScene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restarting, "SOON_S", 1)
     scene.at(0.5, scene.kv.put, "shop/host", "db1")
     assert "--rollback" not in scene.run(4).err
     assert scene.hosts == ["db0", "db1"]
 
 
-def test_a_change_that_leaves_the_variables_as_they_are_is_no_restart(scene: Scene) -> None:
+def test_a_change_that_leaves_the_variables_as_they_are_is_no_restart(scene: RestartScene) -> None:
     scene.at(0.5, scene.kv.put, "shop/host", "mistake")
     scene.at(0.8, scene.kv.apply, "shop/", {"HOST": "db0", "folder/": ""})
     assert (scene.run(3).err, scene.hosts) == ("", ["db0"])
 
 
-def test_the_new_process_gets_what_has_changed_while_the_old_one_ended(scene: Scene) -> None:
+def test_the_new_process_gets_what_has_changed_while_the_old_one_ended(scene: RestartScene) -> None:
     scene.stop_takes_s = 2
     scene.at(0.5, scene.kv.put, "shop/host", "db1")
     scene.at(2.0, scene.kv.put, "shop/host", "db2")
@@ -106,7 +106,7 @@ def test_the_new_process_gets_what_has_changed_while_the_old_one_ended(scene: Sc
     assert scene.hosts == ["db0", "db2"]
 
 
-def test_no_process_starts_beside_one_that_cannot_be_ended(scene: Scene) -> None:
+def test_no_process_starts_beside_one_that_cannot_be_ended(scene: RestartScene) -> None:
     scene.has_survivors = True
     scene.at(0.5, scene.kv.put, "shop/host", "db1")
     done = scene.run(3)
@@ -118,7 +118,7 @@ def test_no_process_starts_beside_one_that_cannot_be_ended(scene: Scene) -> None
     ("values", "reason"),
     [({}, "there are no settings under 'shop/'"), ({"host": "db1", "HOST": "db2"}, "both give APP_HOST")],
 )
-def test_a_change_that_would_be_refused_is_a_warning(scene: Scene, values: dict, reason: str) -> None:
+def test_a_change_that_would_be_refused_is_a_warning(scene: RestartScene, values: dict, reason: str) -> None:
     scene.at(0.5, lambda: scene.kv.apply("shop/", values, allow_empty=True))
     scene.at(2.0, scene.kv.apply, "shop/", {"host": "db0"})
     done = scene.run(4)
@@ -128,7 +128,7 @@ def test_a_change_that_would_be_refused_is_a_warning(scene: Scene, values: dict,
     assert done.err.endswith("the settings are good again.\n")
 
 
-def test_an_outage_is_one_warning_and_its_changes_are_not_missed(scene: Scene) -> None:
+def test_an_outage_is_one_warning_and_its_changes_are_not_missed(scene: RestartScene) -> None:
     network = scene.network
     server = network.servers[PROXY] = network.servers[SERVER]
     network.clock.callLater(0.5, lambda: (network.servers.pop(PROXY), network.cut(PROXY)))
@@ -140,7 +140,7 @@ def test_an_outage_is_one_warning_and_its_changes_are_not_missed(scene: Scene) -
     assert [line.split()[1] for line in others] == ["The", "Restarting"]
 
 
-def test_a_refused_token_is_a_warning(scene: Scene) -> None:
+def test_a_refused_token_is_a_warning(scene: RestartScene) -> None:
     def refuse() -> None:
         scene.network.serve(SERVER, always=problem(401, "unauthorized", "The token is revoked."))
         scene.network.cut(SERVER)

@@ -25,7 +25,7 @@ from minicloud.common.clock import monotonic
 from tests.support.certificates import Authority
 
 
-class Page(Resource):
+class KeyResource(Resource):
     """Responds like a node to requests for a key, and records the client ports. ``resets``: abort the connections instead."""
 
     def __init__(self) -> None:
@@ -44,12 +44,12 @@ class Page(Resource):
 
 
 @pytest.fixture
-def page() -> Page:
-    return Page()
+def page() -> KeyResource:
+    return KeyResource()
 
 
 @pytest.fixture
-def port(page: Page) -> Iterator[int]:
+def port(page: KeyResource) -> Iterator[int]:
     listening = reactor.listenTCP(0, Site(page), interface="127.0.0.1")
     yield listening.getHost().port
     pytest_twisted.blockon(ensureDeferred(_stop(listening)))
@@ -60,7 +60,7 @@ async def _stop(listening: Any) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_requests_in_a_row_share_one_connection(page: Page, port: int) -> None:
+async def test_requests_in_a_row_share_one_connection(page: KeyResource, port: int) -> None:
     client = TwistedClient([f"127.0.0.1:{port}"])
     for _ in range(3):
         await client.put("k", b"v")
@@ -84,7 +84,7 @@ async def test_a_port_without_a_server_is_unavailable() -> None:
 @pytest.mark.parametrize("requests_before", [0, 1])
 @pytest_twisted.ensureDeferred
 async def test_a_reset_after_the_request_leaves_the_outcome_of_a_change_unknown(
-    page: Page, port: int, requests_before: int
+    page: KeyResource, port: int, requests_before: int
 ) -> None:
     """Also on a reused connection, where some HTTP clients repeat requests by themselves."""
     client = TwistedClient([f"127.0.0.1:{port}"])
@@ -120,7 +120,7 @@ else:
 @pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")
 @pytest_twisted.ensureDeferred
-async def test_a_forked_process_does_not_use_the_connections_of_its_parent(page: Page, port: int) -> None:
+async def test_a_forked_process_does_not_use_the_connections_of_its_parent(page: KeyResource, port: int) -> None:
     """Otherwise, each process could get the responses to the requests of the other one."""
     command = [sys.executable, "-c", _FORKS, f"127.0.0.1:{port}"]
     await deferToThread(subprocess.run, command, check=True, timeout=60)
@@ -130,7 +130,7 @@ async def test_a_forked_process_does_not_use_the_connections_of_its_parent(page:
 
 
 @pytest_twisted.ensureDeferred
-async def test_an_async_client_works_in_one_event_loop_after_another(page: Page, port: int) -> None:
+async def test_an_async_client_works_in_one_event_loop_after_another(page: KeyResource, port: int) -> None:
     """Otherwise, the second write would take effect, but raise "Event loop is closed"."""
     client = AsyncClient(f"127.0.0.1:{port}")
 
@@ -157,7 +157,7 @@ def authority(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Authority:
 
 
 @pytest.fixture
-def serve_https(page: Page) -> Iterator[ServeHttps]:
+def serve_https(page: KeyResource) -> Iterator[ServeHttps]:
     """Serves the page with a certificate for 127.0.0.1 and another name, and returns the port."""
     ports: list[Any] = []
 
@@ -180,7 +180,7 @@ without_warnings = pytest.mark.filterwarnings("ignore:Passing pyOpenSSL:Deprecat
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
 @pytest_twisted.ensureDeferred
 async def test_a_server_with_a_trusted_certificate_is_used(
-    page: Page, authority: Authority, serve_https: ServeHttps, host: str
+    page: KeyResource, authority: Authority, serve_https: ServeHttps, host: str
 ) -> None:
     client = TwistedClient([f"https://{host}:{serve_https(authority, 'localhost')}"])
     assert (await client.put("k", b"v" * 100_000)).revision == 4
@@ -193,7 +193,7 @@ async def test_a_server_with_a_trusted_certificate_is_used(
 @without_warnings
 @pytest_twisted.ensureDeferred
 async def test_a_server_with_an_untrusted_certificate_gets_no_request(
-    page: Page, authority: Authority, serve_https: ServeHttps, tmp_path: Path
+    page: KeyResource, authority: Authority, serve_https: ServeHttps, tmp_path: Path
 ) -> None:
     unknown = Authority(tmp_path, "unknown")
     with pytest.raises(Unavailable, match=r"its TLS certificate is not trusted .*SSL_CERT_FILE"):
@@ -204,7 +204,7 @@ async def test_a_server_with_an_untrusted_certificate_gets_no_request(
 @without_warnings
 @pytest_twisted.ensureDeferred
 async def test_a_server_with_a_certificate_for_another_name_gets_no_request(
-    page: Page, authority: Authority, serve_https: ServeHttps
+    page: KeyResource, authority: Authority, serve_https: ServeHttps
 ) -> None:
     with pytest.raises(Unavailable, match="its TLS certificate is not valid for this host name"):
         await TwistedClient([f"https://localhost:{serve_https(authority, 'node1.example')}"]).put("k", b"v")
@@ -214,7 +214,7 @@ async def test_a_server_with_a_certificate_for_another_name_gets_no_request(
 @without_warnings
 @pytest_twisted.ensureDeferred
 async def test_a_server_without_tls_gets_no_request_and_the_next_one_is_tried(
-    page: Page, authority: Authority, serve_https: ServeHttps
+    page: KeyResource, authority: Authority, serve_https: ServeHttps
 ) -> None:
     class SpeaksHttp(Protocol):
         def dataReceived(self, data: bytes) -> None:
@@ -253,7 +253,7 @@ async def test_a_server_that_closes_the_connection_during_the_handshake_gets_no_
 @without_warnings
 @pytest_twisted.ensureDeferred
 async def test_an_http_write_to_an_https_server_has_an_unknown_outcome(
-    page: Page, authority: Authority, serve_https: ServeHttps
+    page: KeyResource, authority: Authority, serve_https: ServeHttps
 ) -> None:
     """The server closes the connection without a response, like a node that crashes right after the write."""
     server = f"127.0.0.1:{serve_https(authority, 'localhost')}"

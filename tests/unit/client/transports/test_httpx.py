@@ -16,7 +16,7 @@ from minicloud.client.transports import base as base_transport
 
 
 @define
-class Server:
+class ScriptedHttpx:
     """Sends responses, or raises errors of httpx. The last one repeats."""
 
     script: list[httpx.Response | Exception]
@@ -37,7 +37,7 @@ Put = Callable[..., PutResult]
 def put(request: pytest.FixtureRequest) -> Put:
     """Write a key to a scripted server."""
 
-    def put(server: Server, **more: Any) -> PutResult:
+    def put(server: ScriptedHttpx, **more: Any) -> PutResult:
         options: Any = {"timeout_s": 5.0, "transport": httpx.MockTransport(server), **more}
         if request.param is Client:
             with Client("a:9001", **options) as kv:
@@ -72,18 +72,18 @@ def test_only_a_request_that_was_sent_has_an_unknown_outcome(
     put: Put, error: Exception, raised: type[ClientError], reason: str
 ) -> None:
     with pytest.raises(raised, match=f"http://a:9001: {reason}"):
-        put(Server([error]), runtime=ticking())
+        put(ScriptedHttpx([error]), runtime=ticking())
 
 
 def test_a_write_is_repeated_with_its_idempotency_key(put: Put) -> None:
     done = httpx.Response(200, json={"revision": 12, "created": True})
-    server = Server([httpx.ReadError("connection reset"), done])
+    server = ScriptedHttpx([httpx.ReadError("connection reset"), done])
     assert put(server).revision == 12
     assert len({request.headers["idempotency-key"] for request in server.seen}) == 1
     assert len(server.seen) == 2
 
 
-class Endless(httpx.SyncByteStream, httpx.AsyncByteStream):
+class EndlessBody(httpx.SyncByteStream, httpx.AsyncByteStream):
     """A body that never ends."""
 
     def __iter__(self) -> Iterator[bytes]:
@@ -97,15 +97,15 @@ class Endless(httpx.SyncByteStream, httpx.AsyncByteStream):
 
 def test_a_response_must_be_complete_before_the_timeout(put: Put) -> None:
     with pytest.raises(OutcomeUnknown, match="not complete before the timeout"):
-        put(Server([httpx.Response(200, stream=Endless())]), runtime=ticking())
+        put(ScriptedHttpx([httpx.Response(200, stream=EndlessBody())]), runtime=ticking())
 
 
 def test_a_response_that_is_too_long_is_not_read(put: Put, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(base_transport, "MAX_RESPONSE_BYTES", 1000)
     with pytest.raises(OutcomeUnknown, match="longer than 1000 bytes"):
-        put(Server([httpx.Response(200, stream=Endless())]))
+        put(ScriptedHttpx([httpx.Response(200, stream=EndlessBody())]))
 
 
 def test_a_response_of_another_program_is_an_error(put: Put) -> None:
     with pytest.raises(InvalidResponse, match="is that a minicloud node"):
-        put(Server([httpx.Response(200, text="hello")]))
+        put(ScriptedHttpx([httpx.Response(200, text="hello")]))

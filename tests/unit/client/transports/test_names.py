@@ -21,7 +21,7 @@ UP, FROZEN, DOWN, CUT_OFF = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"
 
 
 @frozen
-class Response:
+class CannedResponse:
     server: str
     status: int = 200
     body: bytes = json.dumps({"revision": 1, "id": 1, "key_count": 0, "code": "no_leader", "retryable": True}).encode()
@@ -54,7 +54,7 @@ class Fake(TreqTransport):
             return FailedAttempt(server, "no response")
         await self.pause(self.delay_s)
         self.idle[server] = node
-        return Response(server, 503 if node == CUT_OFF else 200)
+        return CannedResponse(server, 503 if node == CUT_OFF else 200)
 
     def took_s(self, call):
         began = self.now()
@@ -69,7 +69,7 @@ def test_localhost_is_tried_with_ipv4_first(listening, tried):
 
     async def send(server, request, token, timeout_s, read_timeout_s, addresses):
         dialled.append(addresses[0])
-        return Response(server) if addresses[0] == listening else FailedAttempt(server, "refused", reached=False)
+        return CannedResponse(server) if addresses[0] == listening else FailedAttempt(server, "refused", reached=False)
 
     fake.send = send
     fake.took_s(Methods(fake, "localhost").put("k", "v"))

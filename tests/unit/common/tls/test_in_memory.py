@@ -35,7 +35,7 @@ class ShortRecords(ssl.SSLObject):
         return super().write(data[:512])
 
 
-class Pair:
+class TlsPair:
     """Our side dials. Nothing is carried yet."""
 
     def __init__(
@@ -67,7 +67,7 @@ class Pair:
             return self.other.bio_read(1_000_000)
         return b""
 
-    def carry(self) -> "Pair":
+    def carry(self) -> "TlsPair":
         """Carry bytes in both directions until there are none."""
         while (sent := self.output_of_other()) or self.tcp.value():
             if sent:
@@ -94,7 +94,7 @@ class Pair:
 
 @pytest.mark.parametrize("piece_bytes", [3, 1000, 20_000, 100_000])
 def test_all_arrives_however_the_records_are_split(tmp_path: Path, piece_bytes: int) -> None:
-    pair = Pair(tmp_path).carry()
+    pair = TlsPair(tmp_path).carry()
     for data in (LONG, b"a", b"b"):
         pair.other.sendall(data)
     pair.other.shutdown()
@@ -108,19 +108,19 @@ def test_all_arrives_however_the_records_are_split(tmp_path: Path, piece_bytes: 
 
 
 def test_all_is_sent_in_short_records_too(tmp_path: Path) -> None:
-    pair = Pair(tmp_path, kind=ShortRecords).carry()
+    pair = TlsPair(tmp_path, kind=ShortRecords).carry()
     pair.tls.write(LONG)
     assert pair.carry().other_received == LONG
 
 
 def test_a_stream_that_is_cut_short_does_not_end_cleanly(tmp_path: Path) -> None:
-    pair = Pair(tmp_path).carry()
+    pair = TlsPair(tmp_path).carry()
     pair.other.sendall(b"a part")
     assert isinstance(pair.carry().reason_at_the_end_of_tcp(), ConnectionLost)
 
 
 def test_a_damaged_record_ends_the_connection_with_an_alert(tmp_path: Path) -> None:
-    pair = Pair(tmp_path).carry()
+    pair = TlsPair(tmp_path).carry()
     pair.other.sendall(b"whole")
     pair.other.sendall(b"damaged")
     sent = bytearray(pair.output_of_other())
@@ -136,7 +136,7 @@ def test_a_damaged_record_ends_the_connection_with_an_alert(tmp_path: Path) -> N
 
 
 def test_early_output_never_reaches_a_side_that_is_refused(tmp_path: Path) -> None:
-    pair = Pair(tmp_path, expired=True)
+    pair = TlsPair(tmp_path, expired=True)
     pair.tls.write(b"secret")
     with pytest.raises(SSL.Error, match="certificate expired"):
         pair.carry()
@@ -146,7 +146,7 @@ def test_early_output_never_reaches_a_side_that_is_refused(tmp_path: Path) -> No
 
 
 def test_closing_waits_for_the_handshake_and_then_for_the_other_side(tmp_path: Path) -> None:
-    pair = Pair(tmp_path)
+    pair = TlsPair(tmp_path)
     pair.tls.writeSequence([b"last ", b"words"])
     pair.tls.loseConnection()
     pair.tls.write(b"too late")
@@ -161,7 +161,7 @@ def test_closing_waits_for_the_handshake_and_then_for_the_other_side(tmp_path: P
 
 @pytest.mark.parametrize("early", [b"", b"a 503"])
 def test_closing_does_not_wait_for_a_useless_handshake(tmp_path: Path, early: bytes) -> None:
-    pair = Pair(tmp_path, HalfCloseable)
+    pair = TlsPair(tmp_path, HalfCloseable)
     pair.tls.write(early)
     pair.tls.loseConnection()
     if early:
@@ -170,7 +170,7 @@ def test_closing_does_not_wait_for_a_useless_handshake(tmp_path: Path, early: by
 
 
 def test_output_waits_during_a_renegotiation_and_pauses_its_producer(tmp_path: Path) -> None:
-    pair = Pair(tmp_path, version=SSL.TLS1_2_VERSION).carry()
+    pair = TlsPair(tmp_path, version=SSL.TLS1_2_VERSION).carry()
     producer = Mock()
     pair.tls.registerProducer(producer, True)
     pair.other.renegotiate()
@@ -186,7 +186,7 @@ def test_output_waits_during_a_renegotiation_and_pauses_its_producer(tmp_path: P
 
 @pytest.mark.parametrize("version", [SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION])
 def test_a_protocol_may_respond_after_a_close_notify(tmp_path: Path, version: int) -> None:
-    pair = Pair(tmp_path, HalfCloseable, version).carry()
+    pair = TlsPair(tmp_path, HalfCloseable, version).carry()
     pair.other.shutdown()
     assert pair.carry().protocol.has_input_ended
     pair.tls.write(b"a response")
@@ -197,7 +197,7 @@ def test_a_protocol_may_respond_after_a_close_notify(tmp_path: Path, version: in
 
 
 def test_nothing_passes_after_an_abort(tmp_path: Path) -> None:
-    pair = Pair(tmp_path).carry()
+    pair = TlsPair(tmp_path).carry()
     pair.tls.abortConnection()
     pair.tls.write(b"out")
     pair.tls.loseConnection()

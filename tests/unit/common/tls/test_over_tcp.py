@@ -21,7 +21,7 @@ from tests.support.ports import free_ports
 from tests.support.turns import until
 
 
-class End(Protocol):
+class RecordingEnd(Protocol):
     def __init__(self) -> None:
         self.received = bytearray()
         self.end = None
@@ -39,13 +39,13 @@ class End(Protocol):
 
 
 @contextlib.asynccontextmanager
-async def connection_in(folder: Path) -> AsyncIterator[dict[str, End]]:
+async def connection_in(folder: Path) -> AsyncIterator[dict[str, RecordingEnd]]:
     """Yield both ends of a connection on which nothing is under way."""
     endpoints = TcpEndpoints(reactor, PeerConnections(Authority(folder).peer_tls("node")))
-    acceptor = End()
+    acceptor = RecordingEnd()
     address = f"127.0.0.1:{free_ports(1)[0]}"
     port = await endpoints.listen(address, Factory.forProtocol(lambda: acceptor))
-    dialler = await endpoints.client(address).connect(Factory.forProtocol(End))
+    dialler = await endpoints.client(address).connect(Factory.forProtocol(RecordingEnd))
     for sender, receiver in ((dialler, acceptor), (acceptor, dialler)):
         sender.transport.write(b"hello")
         await until(lambda receiver=receiver: receiver.received, "the greeting arrives")
@@ -106,7 +106,7 @@ async def test_without_a_usable_socket_all_goes_through_the_transport(
         await until(lambda: ends["acceptor"].received == b"entries", "it arrives later")
 
 
-def write_until_paused(end: End) -> tuple[Mock, int]:
+def write_until_paused(end: RecordingEnd) -> tuple[Mock, int]:
     """Fill the socket, without letting the reactor run. Return the producer, and its bytes."""
     end.transport.transport.getHandle().setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16_384)
     producer = Mock()

@@ -18,7 +18,7 @@ from minicloud.http.outgoing.bodies import ArrivingBody, BodyCancelled, BodyTooL
 MAX_BYTES = 8
 
 
-class Wire(StringTransport):
+class ClosableWire(StringTransport):
     """A connection that records whether it was closed."""
 
     was_closed = False
@@ -30,11 +30,11 @@ class Wire(StringTransport):
         self.was_closed = True
 
 
-class Exchange:
+class BegunResponse:
     """A request that has got the head of its response."""
 
     def __init__(self, head: bytes) -> None:
-        self.wire = Wire(peerAddress=IPv4Address("TCP", "127.0.0.1", 9001))
+        self.wire = ClosableWire(peerAddress=IPv4Address("TCP", "127.0.0.1", 9001))
         self.is_reusable = False
         """Whether the connection went back to the pool."""
         self.http: Any = HTTP11ClientProtocol(self._return_to_pool)
@@ -66,7 +66,7 @@ def outcome(collected: Deferred[bytes]) -> Any:
 
 @pytest.mark.parametrize("size", [0, 1, MAX_BYTES])
 def test_after_a_complete_body_the_connection_can_be_used_again(size: int) -> None:
-    exchange = Exchange(b"Content-Length: %d" % size)
+    exchange = BegunResponse(b"Content-Length: %d" % size)
     collected = collect_body(exchange.response, MAX_BYTES)
     for _ in range(size):
         assert not collected.called
@@ -78,7 +78,7 @@ def test_after_a_complete_body_the_connection_can_be_used_again(size: int) -> No
 
 @pytest.mark.parametrize("head", [b"Content-Length: 100", b"Transfer-Encoding: chunked"])
 def test_a_connection_is_closed_when_the_body_is_too_long(head: bytes) -> None:
-    exchange = Exchange(head)
+    exchange = BegunResponse(head)
     collected = collect_body(exchange.response, MAX_BYTES)
     piece = b"12345" if b"Length" in head else b"5\r\n12345\r\n"
     exchange.receive(piece)
@@ -91,7 +91,7 @@ def test_a_connection_is_closed_when_the_body_is_too_long(head: bytes) -> None:
 
 
 def test_an_incomplete_body_is_an_error() -> None:
-    exchange = Exchange(b"Content-Length: 5")
+    exchange = BegunResponse(b"Content-Length: 5")
     collected = collect_body(exchange.response, MAX_BYTES)
     exchange.receive(b"1234")
     exchange.lose_connection()
@@ -99,7 +99,7 @@ def test_an_incomplete_body_is_an_error() -> None:
 
 
 def test_cancelling_closes_the_connection() -> None:
-    exchange = Exchange(b"Content-Length: 5")
+    exchange = BegunResponse(b"Content-Length: 5")
     collected = collect_body(exchange.response, MAX_BYTES)
     exchange.receive(b"1234")
     collected.cancel()
@@ -109,14 +109,14 @@ def test_cancelling_closes_the_connection() -> None:
 
 
 def test_a_refused_body_closes_the_connection() -> None:
-    exchange = Exchange(b"Content-Length: 5")
+    exchange = BegunResponse(b"Content-Length: 5")
     reject_body(exchange.response)
     assert exchange.wire.was_closed
     assert not exchange.is_reusable
 
 
 def test_a_complete_body_can_be_refused_too() -> None:
-    exchange = Exchange(b"Content-Length: 5")
+    exchange = BegunResponse(b"Content-Length: 5")
     exchange.receive(b"12345")
     reject_body(exchange.response)
 
@@ -135,7 +135,7 @@ class Source:
 
 
 def test_a_body_that_arrives_faster_than_it_is_sent_pauses_its_source():
-    source, wire = Source(), Wire()
+    source, wire = Source(), ClosableWire()
     body = ArrivingBody(source.pause)
     assert source.is_paused, "it is not connected yet"
     body.add(b"early ")
@@ -159,7 +159,7 @@ def test_a_body_that_arrives_faster_than_it_is_sent_pauses_its_source():
 )
 def test_the_rest_of_a_body_is_dropped_when_nobody_needs_it(end):
     """The server has responded already, or the request is cancelled."""
-    source, wire, finished = Source(), Wire(), []
+    source, wire, finished = Source(), ClosableWire(), []
     body = ArrivingBody(source.pause)
     sent = body.startProducing(wire)
     sent.addCallbacks(finished.append, lambda failure: failure.trap(CancelledError))

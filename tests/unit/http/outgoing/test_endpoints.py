@@ -34,7 +34,7 @@ TIMEOUT_S = 2.0
 
 @implementer(IHostnameResolver)
 @define
-class Names:
+class ManualNameServer:
     """A name server that responds when a test calls ``respond``."""
 
     lookups: list[str] = field(factory=list)
@@ -57,7 +57,7 @@ class Dialing:
     """A clock, a name server, and the attempted connections."""
 
     reactor: MemoryReactorClock = field(factory=MemoryReactorClock)
-    names: Names = field(factory=Names)
+    names: ManualNameServer = field(factory=ManualNameServer)
     context: Any = None
 
     def __attrs_post_init__(self) -> None:

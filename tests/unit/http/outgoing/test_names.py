@@ -11,11 +11,11 @@ from minicloud.http.outgoing.host_names import LOOKUP_WAIT_S, UNKNOWN_NAME_GRACE
 
 
 def test_a_lookup_runs_in_a_daemon_thread() -> None:
-    class Reactor:
+    class ResolverHolder:
         def installNameResolver(self, resolver):
             self.resolver = resolver
 
-    pool = look_up_in_daemon_threads(Reactor())
+    pool = look_up_in_daemon_threads(ResolverHolder())
     seen, done = [], threading.Event()
     pool.callInThread(lambda: (seen.append(threading.current_thread().daemon), done.set()))
     assert done.wait(10)

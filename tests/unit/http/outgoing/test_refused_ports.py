@@ -35,7 +35,7 @@ def timers(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return fired
 
 
-class Page(Resource):
+class ValueResource(Resource):
     """Responds like a node with a value."""
 
     def getChild(self, path: bytes, request: Any) -> Resource:
@@ -49,7 +49,7 @@ class Page(Resource):
 @pytest.fixture
 def live_port() -> Iterator[int]:
     """The port of a server. Its own timers, such as that for the date, never fire."""
-    listening = reactor.listenTCP(0, Site(Page(), reactor=Clock()), interface="127.0.0.1")
+    listening = reactor.listenTCP(0, Site(ValueResource(), reactor=Clock()), interface="127.0.0.1")
     yield listening.getHost().port
     pytest_twisted.blockon(listening.stopListening())
 

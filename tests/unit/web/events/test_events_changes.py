@@ -16,7 +16,7 @@ from tests.unit.web.event_stage import EventCluster
 AT = 1000.0
 
 
-class Scene:
+class NodeWithChanges:
     """A node with its list of changes."""
 
     def __init__(self, node_id="node2"):
@@ -48,7 +48,7 @@ class Scene:
 
 @pytest.fixture
 def scene():
-    return Scene()
+    return NodeWithChanges()
 
 
 def test_the_first_changes_are_the_start_of_the_node_and_its_leader(scene):
@@ -172,7 +172,7 @@ def test_a_member_that_responds_is_reachable_again_although_this_node_has_lost_i
 
 def test_without_clients_only_the_contact_to_the_leader_counts():
     """The leader no longer requests the status of its members, and must forget that one did not respond."""
-    leader = Scene("node1")
+    leader = NodeWithChanges("node1")
     leader.healthy["node3"] = leader.responds["node3"] = False
     assert leader.look() == [("unreachable", "node3", None, None)]
     leader.responds.clear()
@@ -189,7 +189,7 @@ def test_without_clients_only_the_contact_to_the_leader_counts():
 
 def test_a_member_that_did_not_respond_is_not_reachable_again_when_the_last_client_disconnects():
     """The leader had contact all the time, but the member did not respond to HTTP."""
-    leader = Scene("node1")
+    leader = NodeWithChanges("node1")
     leader.healthy["node3"], leader.responds["node3"] = True, False
     assert leader.look() == [("unreachable", "node3", None, None)]
     leader.responds.clear()
@@ -201,7 +201,7 @@ def test_a_member_that_did_not_respond_is_not_reachable_again_when_the_last_clie
 
 
 def test_an_outage_is_listed_although_the_member_did_not_respond_before():
-    leader = Scene("node1")
+    leader = NodeWithChanges("node1")
     leader.healthy["node3"], leader.responds["node3"] = True, False
     leader.look()
     leader.responds.clear()
