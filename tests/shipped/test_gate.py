@@ -12,6 +12,7 @@ import pytest
 
 from tests import lint, lint_scripts
 from tests.releases.sources import RELEASES
+from tests.support.cores import cores
 from tests.support.processes import TOP, run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(sys.platform != "linux", reason="the script is for Linux")]
@@ -161,6 +162,50 @@ def test_a_slow_test_runs_if_it_is_named(arguments, chosen, tmp_path):
     command = [sys.executable, "-m", "pytest", "-v", "-p", "tests.conftest", *arguments.split()]
     done = run(tmp_path, command, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
     assert re.findall(r"::test_(\w+) PASSED", done.stdout) == chosen.split(), done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_said"),
+    [
+        ("folder", True),
+        ("slow_folder", True),
+        ("folder -p xdist -n 2", True),
+        ("folder/test_mixed.py", False),
+        ("--thorough", False),
+    ],
+)
+def test_the_output_says_if_slow_tests_were_left_out(arguments, is_said, tmp_path):
+    for name, text in {"folder/test_mixed.py": MIXED, "slow_folder/test_thorough.py": ALL_THOROUGH}.items():
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(text)
+    command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", *arguments.split()]
+    done = run(tmp_path, command, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+    assert done.stdout.count("To run them too, add --thorough.") == is_said, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "expected"),
+    [
+        ("", {}, 16),
+        ("0::/", {"cpu.max": "max 100000"}, 16),
+        ("0::/", {"cpu.max": "150000 100000"}, 2),
+        ("0::/", {"cpu.max": "3200000 100000"}, 16),
+        ("0::/a/b", {"a/cpu.max": "50000 100000", "a/b/cpu.max": "400000 100000"}, 1),
+        ("1:cpu:/", {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100000"}, 16),
+        (
+            "2:memory:/docker/a\n1:cpu,cpuacct:/docker/a",
+            {"cpu,cpuacct/cpu.cfs_quota_us": "300000", "cpu,cpuacct/cpu.cfs_period_us": "100000"},
+            3,
+        ),
+    ],
+)
+def test_the_number_of_cores_respects_the_limit_of_a_container(groups, files, expected, tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _process: range(16))
+    texts = {"proc/self/cgroup": groups} | {f"sys/fs/cgroup/{name}": f"{text}\n" for name, text in files.items()}
+    for name, text in texts.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert cores(tmp_path) == expected
 
 
 def test_only_the_platform_is_a_reason_to_skip(tmp_path):

@@ -12,7 +12,6 @@ from tests.sim.campaign import (
     NODES,
     OPERATIONS,
     Campaign,
-    cores,
     first_seed,
     parse_kinds,
     parse_nodes,
@@ -24,6 +23,7 @@ from tests.sim.faults import FAULTS
 from tests.sim.plan import Plan
 from tests.sim.run import RunResult, run_plan
 from tests.sim.shrink import shrink
+from tests.support.cores import cores
 
 FRESH_SEEDS = range(1 << 20, 1 << 40)
 """Range of ``--first fresh``. Nobody types seeds from this range."""

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -40,6 +41,15 @@ SLOWNESS = 5 if IS_WINE else 1
 START_LIMIT_S = 30 * SLOWNESS
 """Timeout for a program to start, respond or end. It is long, since the machine may be busy."""
 
+LONGEST_SOCKET_FOLDER_BYTES = 50
+"""The path of a Unix socket has at most 103 bytes on macOS, and Chromium adds 46 to the folder."""
+
+
+def folder_for_sockets() -> str:
+    """Return the folder for temporary files, or ``/tmp`` if its path is too long for a socket."""
+    usual = tempfile.gettempdir()
+    return usual if len(os.fsencode(usual)) <= LONGEST_SOCKET_FOLDER_BYTES else "/tmp"
+
 
 def environment(**variables: str) -> dict[str, str]:
     """Return the environment of this process. Of the settings for minicloud, it only has ``variables``."""
@@ -57,7 +67,8 @@ class Fork:
         context = multiprocessing.get_context("forkserver")
         context.set_forkserver_preload([programs.__name__])
         self._process = context.Process(target=programs.run, args=arguments, daemon=True)
-        self._process.start()
+        with mock.patch.object(tempfile, "tempdir", folder_for_sockets()):  # The fork server listens there.
+            self._process.start()
         self.pid = self._process.pid
 
     def poll(self) -> int | None:
