@@ -126,6 +126,27 @@ def test_a_mirror_follows_changes_and_a_restore(kv):
     assert (settings.get("host"), settings.is_stale) == (b"a", True)
 
 
+def test_after_sync_a_mirror_has_each_kind_of_write(kv):
+    def synced():
+        settings.sync()
+        return dict(settings.items())
+
+    put_all(kv, host="a")
+    backup = b"".join(kv.backup())
+    with kv.mirror("app/") as settings:
+        for number in range(10):
+            put_all(kv, host=str(number))
+            kv.put("other", "")
+            assert synced() == {"host": b"%d" % number}
+        kv.delete("app/host")
+        assert synced() == {}
+        kv.put("app/brief", "", ttl=0.1)
+        wait_for(lambda: not kv.count("app/"), "the key expires")
+        assert synced() == {}
+        kv.restore(io.BytesIO(backup))
+        assert synced() == {"host": b"a"}
+
+
 def test_a_mirror_without_a_cluster_does_not_begin(kind):
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))

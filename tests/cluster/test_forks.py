@@ -84,6 +84,28 @@ assert settings.is_stale and settings["k"] == b"last"
 """)
 
 
+def test_threads_of_a_child_and_of_its_parent_see_their_own_writes_after_sync(run):
+    run("""
+settings = kv.mirror("app/").start()
+
+def write_and_sync(number):
+    kv[f"app/{number}"] = str(os.getpid())
+    kv["other"] = ""
+    settings.sync()
+    assert settings[str(number)] == b"%d" % os.getpid()
+    del kv[f"app/{number}"]
+    settings.sync()
+    assert str(number) not in settings and not settings.is_stale
+
+def work():
+    with ThreadPoolExecutor(8) as threads:
+        list(threads.map(write_and_sync, range(40)))
+
+in_child(work)
+work()
+""")
+
+
 @pytest.mark.parametrize("before", ["", "assert events.poll(0.05) is None"])
 def test_parent_and_child_each_get_all_events_of_a_watch(run, before):
     run(f"""

@@ -11,7 +11,7 @@ from minicloud.client import InvalidResponse, Unauthorized, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
 from minicloud.client.streams.mirror_feed import QUIET_S
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
-from tests.support.scripted_servers import problem, raw, silence
+from tests.support.scripted_servers import document, problem, raw, silence
 
 A = "a:9001"
 
@@ -247,6 +247,28 @@ def test_after_a_new_listing_it_has_the_revision_of_the_listing_and_only_a_diffe
     node.reconnect(problem(410, "compacted"))
     node.send(put("host", 21), put("port", 1), synced(30))
     assert (settings.snapshot().revision, waiting.result) == (30, True)
+
+
+def sync_at_revision(network, node, settings, revision):
+    """Begin a ``sync`` whose read returns this revision."""
+    node.network.serve(A, document({"items": [], "revision": revision, "next_cursor": None}), always=node.respond)
+    return network.start(settings.sync(3))
+
+
+def test_sync_waits_for_the_whole_revision_and_then_says_why_it_gives_up(network, node, settings):
+    syncing = sync_at_revision(network, node, settings, 5)
+    node.send(put("host", 5, "5.1", ends_revision=False))
+    with pytest.raises(Unavailable, match="the mirror of 'app/' has not caught up"):
+        network.result(syncing, within_s=3.1)
+
+
+def test_sync_does_not_take_the_lower_revision_of_another_cluster_for_an_old_one(network, node, settings):
+    node.cluster = "second"
+    syncing = sync_at_revision(network, node, settings, 1)
+    pass_time(network, 0.5)
+    assert not syncing.called
+    node.send(put("host", 1, value="other"), synced(1))
+    assert (syncing.result, settings) == (None, {"host": b"other"})
 
 
 def test_it_lists_the_keys_again_after_an_event_that_it_cannot_read(network, node, settings):

@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.web.client import Agent
 
-from minicloud.client import Compacted, TwistedClient, Unavailable
+from minicloud.client import ClientClosed, Compacted, TwistedClient, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S
 from minicloud.kv import watch_buffer
 from minicloud.kv.commands import Delete, Put
@@ -108,6 +108,86 @@ def test_after_a_forget_a_mirror_catches_up_and_a_watch_fails(world, client_of):
     assert (settings, settings.snapshot().revision) == ({"db": b"db2"}, revision)
     with pytest.raises(Compacted):
         result(world, anext(client.watch("app/", after=start)))
+
+
+# Mirror.sync
+
+
+def sync_at_once(world, mirror):
+    """Call ``sync``, and check that it returns long before a node's timer sends a heartbeat."""
+    result(world, mirror.sync(), HEARTBEAT_S / 4)
+
+
+def stop_delivery(world):
+    """Let the open connections deliver nothing more, as if their packets were dropped."""
+    for _, pump in world.network.links:
+        pump.serverIO.write = pump.serverIO.writeSequence = lambda data: None
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_sync_brings_puts_and_deletes_although_the_stream_is_stuck(world, client_of, role):
+    world.apply(Put("app/old", b"1"))
+    flags = result(world, client_of(role).mirror("app/").start())
+    stop_delivery(world)
+    world.apply(Delete("app/old"), Put("app/new", b"2"))
+    assert flags == {"old": b"1"}
+    sync_at_once(world, flags)
+    assert flags == {"new": b"2"}
+
+
+def test_sync_needs_a_new_connection_only_after_a_write_elsewhere_and_never_makes_the_mirror_stale(world, client_of):
+    flags = result(world, client_of("leader").mirror("app/").start())
+    watch = flags._feed().watch
+    world.put("app/a")
+    sync_at_once(world, flags)
+    assert watch.connections_begun == 1
+    world.put("other")
+    syncs = [Deferred.fromCoroutine(flags.sync()) for _ in range(5)]
+    seen_stale = []
+    with flags._feed()._advanced.calling(lambda: seen_stale.append(flags.is_stale)):
+        assert run_until(world, lambda: all(each.called for each in syncs), HEARTBEAT_S / 4)
+    sync_at_once(world, flags)
+    assert ([each.result for each in syncs], set(seen_stale), watch.connections_begun) == ([None] * 5, {False}, 2)
+
+
+def test_sync_can_follow_a_wait_whose_task_is_resumed_by_the_mirror_itself(world, client_of):
+    async def wait_and_sync():
+        await flags.wait()
+        await flags.sync()
+        return dict(flags)
+
+    flags = result(world, client_of("leader").mirror("app/").start())
+    waiting = Deferred.fromCoroutine(wait_and_sync())
+    world.apply(Put("app/a", b"1"), Put("other", b"2"))
+    assert run_until(world, lambda: waiting.called, HEARTBEAT_S / 4)
+    assert waiting.result == {"a": b"1"}
+
+
+@pytest.mark.parametrize("timeout_s", [0, 1.0, None])
+def test_sync_raises_unavailable_in_time_on_a_node_that_is_cut_off(world, client_of, timeout_s):
+    flags = result(world, client_of("follower", timeout_s=0.5).mirror("app/").start())
+    isolate(world.cluster, world.id_of("follower"))
+    with pytest.raises(Unavailable):
+        result(world, flags.sync(timeout_s), (0.5 if timeout_s is None else timeout_s) + 2 * STEP_S)
+
+
+@pytest.mark.thorough
+def test_sync_moves_the_mirror_away_from_a_node_that_is_cut_off(world, client_of):
+    flags = result(world, client_of("follower", "leader").mirror("app/").start())
+    isolate(world.cluster, world.id_of("follower"))
+    world.put("app/a", b"1")
+    result(world, flags.sync(), STALE_AFTER_S - 1)
+    assert flags == {"a": b"1"}
+
+
+def test_sync_needs_a_running_mirror(world, client_of):
+    flags = client_of("leader").mirror("app/")
+    with pytest.raises(RuntimeError, match="until its 'with' block begins"):
+        result(world, flags.sync())
+    result(world, flags.start())
+    result(world, flags.close())
+    with pytest.raises(ClientClosed, match="the mirror is closed"):
+        result(world, flags.sync())
 
 
 # Nodes that are behind
