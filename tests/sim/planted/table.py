@@ -222,6 +222,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "unknown_outcome_called_unavailable": (6, "a write that has failed changes nothing"),
     "attempts_ignore_the_deadline": (0, "no call outlives its timeout"),
     "mirror_shows_half_a_revision": (0, "a mirror shows only states that existed"),
+    "sync_trusts_an_old_connection": (23, "after sync, a mirror has all earlier writes"),
     "mirror_trusts_a_lagging_node": (5, "a mirror is current or stale"),
     "forwarding_drops_the_key": (0, "a write counts once"),
     "read_prefixes_are_written": (0, "a token works while it exists, and only within its prefixes"),

@@ -96,6 +96,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     consul.consul_lock,
     together.put_together,
     patient.wait_patiently,
+    following.sync_mirror,
 )
 """By the ``kind`` of their request."""
 

@@ -1,13 +1,15 @@
-"""Programs that follow keys with a watch or a mirror, until the run ends."""
+"""Programs that follow keys with a watch or a mirror. Most go on until the run ends."""
 
 from __future__ import annotations
 
+from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING
 
-from minicloud.client import ClientError, Compacted, WatchEvent
+from minicloud.client import ClientClosed, ClientError, Compacted, WatchEvent
 from minicloud.kv.records import Change
 from tests.sim.programs.log import values_of
-from tests.sim.programs.program import PREFIX, Program
+from tests.sim.programs.program import PREFIX, UPLOAD_S, MethodCall, Program, Unverifiable
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -25,6 +27,10 @@ BEGIN_AGAIN_S = 0.3
 SECOND_START_S = 0.001
 """Less than a mirror needs for its first listing."""
 
+SYNCS = 6
+"""How often the program ``sync_mirror`` calls ``sync``."""
+
+SYNCED = "after sync, a mirror has all earlier writes"
 NO_GAPS = "a watch has no gap or duplicate"
 TRUE_STATES = "a mirror shows only states that existed"
 
@@ -271,3 +277,57 @@ async def watch_initial(program: Program) -> None:
 async def mirror(program: Program) -> None:
     """See MirrorReader."""
     await MirrorReader(program).run()
+
+
+async def sync_mirror(program: Program) -> None:
+    """Call ``sync`` after a put, a delete or a pause. At times, a second task calls it, too."""
+    kv = program.kv
+    random = program.random
+    # With the prefix of one key, most writes are outside the mirror, but still raise the revision.
+    prefix = random.choice((PREFIX, program.key))
+    mirror = kv.mirror(prefix)
+
+    async def sync(*refusals: type[ClientError]) -> None:
+        call = await program.call("sync", mirror.sync(), refusals=refusals)
+        if not call.has_failed:
+            _check_synced(program, call, mirror, prefix)
+
+    async def sync_too() -> None:
+        await program.pause(SECOND_START_S)
+        with suppress(Unverifiable):
+            await sync(ClientClosed)  # The first task may end meanwhile.
+
+    def put(note: str):
+        return kv.put(program.key, program.new_value(), note=note)
+
+    def delete(note: str):
+        return kv.delete(program.key, note=note)
+
+    if (await program.call("mirror", mirror.start(), extra_s=inf)).has_failed:
+        return
+    try:
+        for _ in range(SYNCS):
+            await program.pause(random.choice((0.0, 0.05, program.ttl_s)))
+            if write := random.choice((put, delete, None)):
+                await program.write(f"{write.__name__} {program.key}", write, extra_s=UPLOAD_S)
+            if random.random() < 0.3:
+                program.start(sync_too())
+            await sync()
+    finally:
+        await mirror.close()
+
+
+def _check_synced(program: Program, call: MethodCall, mirror: AsyncMirror, prefix: str) -> None:
+    """Check that no change from before the call is still to come, even one that was taken back."""
+    log = program.log
+    snapshot = mirror.snapshot()
+    shown = {prefix + key: value for key, value in snapshot.items()}
+    index = log.index_of(snapshot.revision)
+    if index is None or shown != values_of(log.model.states[index], prefix):
+        raise Violation(TRUE_STATES, f"it has {shown} at revision {snapshot.revision}: {call}")
+    for missed in range(index + 1, call.began + 1):
+        applied = log.applied(missed)
+        is_restore = applied.revision in log.model.restores
+        if is_restore or any(key.startswith(prefix) for key in applied.changes):
+            raise Violation(SYNCED, f"it shows entry {index}, and lacks entry {missed}: {call}")
+    program.fleet.world.reached.add("mirrors that sync")

@@ -64,6 +64,11 @@ NEAR_FAULT_S = 0.02
 PATIENT = "wait_patiently"
 """The program without a timeout. One of four runs has it, and loses its leader meanwhile."""
 
+SYNCING = "sync_mirror"
+"""The program that calls a mirror's ``sync``. One of four runs has it."""
+
+SYNCING_PROGRAMS = 3
+
 LOST_MACHINE_FAULTS = ("stop", "isolate", "power")
 """The faults that close no connection."""
 
@@ -106,6 +111,8 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         faults += _lost_leader(patient_random, kinds, lost_at_s)
         requests += _patient_programs(patient_random, lost_at_s)
         length_s = max(length_s, lost_at_s + LOST_FOR_S)
+    if seed % 4 == 3:
+        requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
     faults.sort(key=lambda fault: fault.at_s)
     requests.sort(key=lambda request: request.at_s)
     return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
@@ -150,6 +157,21 @@ def _patient_programs(random: Random, lost_at_s: float) -> list[Request]:
     return [Request(at_s, PATIENT, "k0", random.random(), amount=random.random()) for at_s in times_s]
 
 
+def _syncing_programs(random: Random, length_s: float, stretch: int) -> list[Request]:
+    """Return programs that begin early enough to meet the faults."""
+    return [
+        Request(
+            random.uniform(0.0, length_s / 2),
+            SYNCING,
+            "k0",
+            random.random(),
+            ttl_ms=random.choice(TTLS_MS) * stretch,
+            amount=random.random(),
+        )
+        for _ in range(SYNCING_PROGRAMS)
+    ]
+
+
 def _requests(random: Random, settings: SimSettings, length_s: float, stretch: int) -> list[Request]:
     def draw(kind: str, at_s: float) -> Request:
         return Request(
@@ -162,7 +184,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, TOGETHER, PATIENT)]
+    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, TOGETHER, PATIENT, SYNCING)]
     others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]
