@@ -13,9 +13,11 @@ from statistics import median_low
 from attrs import frozen
 
 from minicloud import AsyncClient
-from tests.bench.load import KEY, VALUE, LoadResult, Missing
+from tests.bench.load import KEY, PREFIX, VALUE, LoadResult, Missing
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
-from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row, rate_columns
+from tests.bench.run import BenchmarkRun, Minicloud, cost_cells, print_head, print_row, rate_columns
+
+MIRRORED_KEYS = 100
 
 
 @frozen
@@ -92,8 +94,56 @@ def _py_consul(store: Consul, *load) -> Cost:
     return asyncio.run(measure(store.leader()))
 
 
+async def _sync_and_get_ms(store: Minicloud, seconds: int, has_other_writes: bool) -> tuple[float, float]:
+    """Return the median times of a mirror's ``sync`` and of a ``get``, which take turns.
+
+    With ``has_other_writes``, a key outside the mirror is written before each call.
+    """
+    server = f"{'https' if store.token else 'http'}://127.0.0.1:{store.leader()}"
+    client = AsyncClient(server, token=store.token, ssl_context=store.leading_node.https)
+
+    async def time_ms(call: Callable[[], Awaitable]) -> float:
+        if has_other_writes:
+            await kv.put(KEY, VALUE)
+        began = time.perf_counter()
+        await call()
+        return (time.perf_counter() - began) * 1000
+
+    async with client as kv, kv.mirror(f"{PREFIX}mirrored/") as mirror:
+        await kv.put(KEY, VALUE)
+        await kv.apply(f"{PREFIX}mirrored/", dict.fromkeys(range(MIRRORED_KEYS), VALUE))
+        await mirror.sync()
+        assert len(mirror) == MIRRORED_KEYS
+        syncs_ms = []
+        gets_ms = []
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
+            syncs_ms.append(await time_ms(mirror.sync))
+            gets_ms.append(await time_ms(partial(kv.get, KEY)))
+    return median_low(syncs_ms), median_low(gets_ms)
+
+
+def _measure_sync(run: BenchmarkRun) -> None:
+    def row(what: str, store: Minicloud, *, has_other_writes: bool) -> None:
+        rounds = [asyncio.run(_sync_and_get_ms(store, run.seconds, has_other_writes)) for _ in range(run.rounds)]
+        print_row(what, *cost_cells(list(zip(*rounds, strict=True)), "{:.2f} ms"))
+
+    print_head("time for a call", *rate_columns(["sync", "get"]))
+    with run.minicloud() as store:
+        row("sync of a current mirror", store, has_other_writes=False)
+        row("sync while other prefixes are written", store, has_other_writes=True)
+    with run.as_in_production() as store:
+        row("sync of a current mirror, TLS", store, has_other_writes=False)
+        row("sync while other prefixes are written, TLS", store, has_other_writes=True)
+
+
 def measure_clients(run: BenchmarkRun) -> None:
-    """PUT and linearizable GET through AsyncClient, and its processor time"""
+    """PUT, linearizable GET and a mirror's sync through AsyncClient"""
+    _measure_requests(run)
+    _measure_sync(run)
+
+
+def _measure_requests(run: BenchmarkRun) -> None:
     if run.peers and not all(map(find_spec, ("aetcd", "consul", "aiohttp"))):
         raise Missing("the peers' clients are not installed: pip install aetcd py-consul aiohttp")
     with contextlib.ExitStack() as stack:
