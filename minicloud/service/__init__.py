@@ -3,6 +3,7 @@
 - ``command`` implements ``twistd minicloud`` and ``twist minicloud``.
 - ``node_service`` starts and stops a whole node, and ``assembly`` creates its components.
 - ``ports`` binds the ports before the data folder is opened.
+- ``handshake_budget`` limits the share of the time that TLS handshakes take.
 - ``tls_backlog`` chooses which waiting client gets the next TLS handshake.
 - ``process`` handles signals and moves the process to the background.
 - ``open_files`` and ``memory_limit`` find the limits of the process.

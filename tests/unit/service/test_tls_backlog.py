@@ -4,17 +4,21 @@ import socket
 import ssl
 import sys
 from contextlib import ExitStack, closing, suppress
+from itertools import count
 
 import pytest
 import pytest_twisted
 from twisted.internet import reactor
+from twisted.internet.address import IPv4Address
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.task import Clock
+from twisted.internet.testing import StringTransport
 
 from minicloud.client.transports.base import DISCARD_UNSENT
 from minicloud.common.addresses import Address
 from minicloud.config.settings import TlsSettings
-from minicloud.http.limits import TLS_ACCEPTED_PER_TURN
+from minicloud.http.limits import ACCEPTED_PER_TURN, MIN_TLS_ACCEPTED_PER_TURN
+from minicloud.service.handshake_budget import HandshakeBudget
 from minicloud.service.https import server_tls
 from minicloud.service.ports import HttpPort
 from minicloud.service.tls_backlog import LONG_WAIT_S, TlsBacklog
@@ -120,15 +124,28 @@ async def test_a_plain_client_that_half_closes_in_the_backlog_is_accepted(connec
     await port.close()
 
 
+@pytest.mark.parametrize(("idle_s", "per_turn"), [(0, MIN_TLS_ACCEPTED_PER_TURN), (0.05, ACCEPTED_PER_TURN)])
 @pytest_twisted.ensureDeferred
-async def test_a_burst_gets_few_handshakes_in_a_turn_but_is_served_completely(tls, connect):
+async def test_a_burst_is_accepted_in_parts_that_depend_on_the_budget(tls, connect, idle_s, per_turn):
+    clock = Clock()
+    tls.budget = HandshakeBudget(clock.seconds)
     address, port, site = serve(tls)
     clients = [connect(address) for _ in range(40)]
+    clock.advance(idle_s)
     port._port.doRead()
     port._port.doRead()
-    assert 0 < len(site.clients) <= TLS_ACCEPTED_PER_TURN
+    assert len(site.clients) == (1 if sys.platform == "win32" else per_turn)
     await until(lambda: len(site.clients) == len(clients), "all clients are accepted")
     await port.close()
+
+
+def test_a_handshake_is_paid_from_the_budget(tls):
+    ticks = count()
+    tls.budget = HandshakeBudget(lambda: next(ticks))
+    connection = tls.wrap(Site()).buildProtocol(IPv4Address("TCP", "127.0.0.1", 1))
+    connection.makeConnection(StringTransport())
+    connection.dataReceived(client_hello())
+    assert tls.budget.accepts_per_turn() == MIN_TLS_ACCEPTED_PER_TURN
 
 
 @pytest_twisted.ensureDeferred
