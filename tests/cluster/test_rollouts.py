@@ -7,9 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from threading import Thread
 
 import pytest
 
@@ -20,6 +18,7 @@ from tests.support.ports import free_ports
 from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.recording_program import STATUS_OF_FAILED_START
 from tests.support.services import Service, service_in
+from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
 pytestmark = pytest.mark.thorough
 
@@ -254,17 +253,12 @@ def test_the_health_is_asked_directly_and_only_until_a_process_has_passed(kv: Cl
     statuses = [500, 204, 302, 404, 503, 200]
     requests = []
 
-    class Page(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            requests.append((self.path, self.headers["Authorization"]))
-            self.send_response(statuses.pop(0))
-            self.send_header("Location", "/elsewhere")
-            self.end_headers()
+    def respond(request: ReceivedRequest) -> Reply:
+        requests.append((request.target, request.headers["Authorization"]))
+        return Reply(statuses.pop(0), headers={"Location": "/elsewhere"})
 
-    with HTTPServer(("127.0.0.1", 0), Page) as server, ExitStack() as stack:
-        Thread(target=server.serve_forever, daemon=True).start()
-        stack.callback(server.shutdown)
-        url = f"http://127.0.0.1:{server.server_port}/health?all"
+    with ThreadedServer(respond) as server:
+        url = f"{server.url}/health?all"
         no_proxy_there = f"http://127.0.0.1:{free_ports(1)[0]}"
         service = passed(start("one", *HARDLY_WATCHED, "--health", url, http_proxy=no_proxy_there, no_proxy=""))
         kv.put("shop/host", "db2")

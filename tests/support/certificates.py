@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
+import ssl
 from pathlib import Path
 
 from cryptography import x509
@@ -54,6 +55,12 @@ class Authority:
             )
         )
         return self._write(f"{stem}.pem", builder), key_file
+
+    def server_context(self, *names: str) -> ssl.SSLContext:
+        """Issue a certificate, and return a context for a server of the standard library."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(*self.issue(*names))
+        return context
 
     def peer_tls(self, *names: str, expired: bool = False) -> PeerTls:
         """Issue a certificate, and return the files for TLS between peers."""

@@ -2,37 +2,17 @@
 
 import contextlib
 import http.client
-import threading
-from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import yaml
 
 from tests.support.cluster import TIMEOUT_S, wait_for
 from tests.support.ports import free_ports
+from tests.support.threaded_server import Reply, ThreadedServer
 from tests.tools.programs import BackgroundProgram, needs, run, shell
 from tests.tools.store import ConsulStore, snippet
 
 pytestmark = needs("traefik", "consul")
-
-
-@contextlib.contextmanager
-def application(text: bytes) -> Iterator[str]:
-    """Run a web server that always responds with this text, and return its address."""
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(text)
-
-    with ThreadingHTTPServer(("127.0.0.1", *free_ports(1)), Handler) as server:
-        threading.Thread(target=server.serve_forever).start()
-        try:
-            yield f"127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
 
 
 def test_a_route_is_added_changed_and_deleted_while_traefik_runs(store: ConsulStore, tmp_path: Path) -> None:
@@ -52,14 +32,18 @@ def test_a_route_is_added_changed_and_deleted_while_traefik_runs(store: ConsulSt
                 return b""
 
     with (
-        application(b"old shop") as old,
-        application(b"new shop") as new,
+        ThreadedServer(lambda _: Reply(body=b"old shop")) as old,
+        ThreadedServer(lambda _: Reply(body=b"new shop")) as new,
         BackgroundProgram(["traefik", "--configfile=traefik.yml"], tmp_path / "traefik.log", {}),
     ):
         wait_for(lambda: shop().startswith(b"404"), "Traefik runs without the route")
-        run(shell(snippet("traefik-route", store.port).replace("127.0.0.1:8080", old)), tmp_path, store.variables)
+        run(
+            shell(snippet("traefik-route", store.port).replace("127.0.0.1:8080", old.address)),
+            tmp_path,
+            store.variables,
+        )
         wait_for(lambda: shop() == b"old shop", "the route is added")
-        store.ask("PUT", "kv/traefik/http/services/shop/loadbalancer/servers/0/url", f"http://{new}".encode())
+        store.ask("PUT", "kv/traefik/http/services/shop/loadbalancer/servers/0/url", new.url.encode())
         wait_for(lambda: shop() == b"new shop", "the route is changed")
         # The newest key stays, so only the index of the prefix shows this change.
         store.ask("DELETE", "kv/traefik/http/routers/shop/?recurse")

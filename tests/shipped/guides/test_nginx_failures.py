@@ -6,7 +6,6 @@ import contextlib
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ import pytest
 from tests.shipped.guides.nginx import NginxProxy, nginx_for
 from tests.support.cluster import wait_for
 from tests.support.ports import free_ports
+from tests.support.threaded_server import HANG_UP, ReceivedRequest, Reply, ThreadedServer
 
 WRITES = ("PUT", "DELETE", "POST")
 
@@ -27,37 +27,18 @@ class ScriptedNode:
         self.requests: list[tuple[str, str, bytes]] = []
         self.is_awake = threading.Event()
         self.is_awake.set()
-        self._server: ThreadingHTTPServer | None = None
 
     def start(self) -> None:
-        node = self
-
-        class Handler(BaseHTTPRequestHandler):
-            def respond(self) -> None:
-                node.requests.append(
-                    (self.command, self.path, self.rfile.read(int(self.headers["Content-Length"] or 0)))
-                )
-                node.is_awake.wait()
-                if node.status is not None:
-                    with contextlib.suppress(OSError):  # nginx has given up
-                        self.send_response(node.status)
-                        self.end_headers()
-                        self.wfile.write(b"from a node")
-
-            do_GET = do_PUT = do_DELETE = do_POST = respond  # noqa: N815
-
-            def log_message(self, *_) -> None:
-                pass
-
-        self._server = ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
-        threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
+        self._server = ThreadedServer(self._respond, port=self.port)
 
     def stop(self) -> None:
         self.is_awake.set()
-        if self._server is not None:
-            self._server.shutdown()
-            self._server.server_close()
-            self._server = None
+        self._server.stop()
+
+    def _respond(self, request: ReceivedRequest) -> Reply | bytes:
+        self.requests.append((request.method, request.target, request.body))
+        self.is_awake.wait()
+        return HANG_UP if self.status is None else Reply(self.status, b"from a node")
 
 
 @pytest.fixture

@@ -2,12 +2,9 @@
 
 import os
 import shutil
-import ssl
 import sys
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from threading import Thread
 
 import pytest
 
@@ -17,6 +14,7 @@ from minicloud.inputs.handover import HANDOVER_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.clients import CLIENTS, client_of
 from tests.support.scripted_servers import PUT_DONE, Network, document, problem
+from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
 REFUSED = problem(401, "unauthorized")
 
@@ -157,13 +155,8 @@ def test_an_import_that_is_refused_during_its_first_batch_is_not_repeated(networ
 # The CA
 
 
-class KeyHandler(BaseHTTPRequestHandler):
-    def do_HEAD(self) -> None:
-        self.send_response_only(200 if self.headers["Authorization"] == "Bearer new" else 401)
-        self.send_header("ETag", '"7"')
-        self.send_header("Content-Length", "0")
-        self.send_header("Connection", "close")
-        self.end_headers()
+def respond_to_new_token(request: ReceivedRequest) -> Reply:
+    return Reply(200 if request.headers["Authorization"] == "Bearer new" else 401, headers={"ETag": '"7"'})
 
 
 @pytest.fixture
@@ -172,14 +165,9 @@ def new_ca(tmp_path: Path, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Ite
     shutil.copy(Authority(tmp_path, "old").file, folder / "ca.pem")
     authority = Authority(tmp_path, "new")
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.file))
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(*authority.issue("node1"))
-    with HTTPServer(("127.0.0.1", 0), KeyHandler) as server:
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        (folder / "servers").write_text(f"https://127.0.0.1:{server.server_port}")
-        Thread(target=server.serve_forever, args=(0.01,)).start()
+    with ThreadedServer(respond_to_new_token, https=authority.server_context("node1")) as server:
+        (folder / "servers").write_text(server.url)
         yield authority.file.read_bytes()
-        server.shutdown()
 
 
 @pytest.mark.parametrize("kind", CLIENTS)

@@ -1,14 +1,11 @@
 """A running client follows the servers of its client folder, but never to another cluster."""
 
 import os
-import ssl
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from contextlib import suppress
 from itertools import permutations
 from pathlib import Path
-from threading import Thread
 from unittest.mock import patch
 
 import pytest
@@ -24,6 +21,7 @@ from tests.support.certificates import Authority
 from tests.support.client_folders import Folder
 from tests.support.clients import CLIENTS, client_of
 from tests.support.scripted_servers import NO_LEADER, PUT_DONE, Network, document, problem, silence
+from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
 DONE = document(PUT_DONE | {"fence": "k:7", "create_revision": 7})
 
@@ -257,29 +255,17 @@ def test_a_mirror_follows(network: Network, folder: Folder) -> None:
 SHORT_SETTLE_S = 0.01
 
 
-class Handler(BaseHTTPRequestHandler):
-    def do_HEAD(self) -> None:
-        self.server.tokens.append(self.headers.get("Authorization", "").removeprefix("Bearer "))
-        self.send_response_only(200)
-        self.send_header("ETag", '"7"')
-        self.send_header("Content-Length", "0")
-        self.end_headers()
-
-    def do_GET(self) -> None:
-        self.do_HEAD()
-
-
-class TlsServer(HTTPServer):
+class TlsServer(ThreadedServer):
     """Responds with 200, and records the token of each request."""
 
     def __init__(self, authority: Authority) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"https://127.0.0.1:{self.server_port}"
         self.tokens: list[str] = []
-        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.certify(authority)
-        self.socket = self.context.wrap_socket(self.socket, server_side=True)
-        Thread(target=self.serve_forever, args=(0.01,)).start()
+        self.context = authority.server_context("node1")
+        super().__init__(self._record, https=self.context)
+
+    def _record(self, request: ReceivedRequest) -> Reply:
+        self.tokens.append(request.headers.get("Authorization", "").removeprefix("Bearer "))
+        return Reply(headers={"ETag": '"7"'})
 
     def certify(self, authority: Authority, *, expired: bool = False) -> None:
         self.context.load_cert_chain(*authority.issue("node1", expired=expired))
@@ -306,10 +292,7 @@ def clusters(tmp_path: Path, folder: Folder, monkeypatch: pytest.MonkeyPatch) ->
     clusters = Clusters(tmp_path)
     folder.list(clusters.old.url)
     folder.write("ca.pem", clusters.our_ca.file.read_text())
-    with ExitStack() as stack:
-        for server in (clusters.old, clusters.new, clusters.foreign):
-            stack.enter_context(server)
-            stack.callback(server.shutdown)
+    with clusters.old, clusters.new, clusters.foreign:
         yield clusters
 
 

@@ -1,8 +1,6 @@
 """The health check of a container."""
 
-import threading
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 import pytest_twisted
@@ -14,24 +12,14 @@ from minicloud.service.health import main
 from minicloud.service.https import server_tls
 from tests.support.certificates import Authority
 from tests.support.http_port import Port
+from tests.support.threaded_server import Reply, ThreadedServer
 
 
 @pytest.fixture
 def server() -> Iterator[str]:
     """Run a server that responds to /200 with status 200, to /503 with 503 and so on."""
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response(int(self.path[1:]))
-            self.end_headers()
-
-        def log_message(self, *_) -> None:
-            pass
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as serving:
-        threading.Thread(target=serving.serve_forever, daemon=True).start()
-        yield f"http://127.0.0.1:{serving.server_port}"
-        serving.shutdown()
+    with ThreadedServer(lambda request: Reply(int(request.target[1:]))) as serving:
+        yield serving.url
 
 
 def test_a_node_that_responds_is_healthy_although_a_proxy_is_set(server: str, monkeypatch: pytest.MonkeyPatch) -> None:
