@@ -8,7 +8,7 @@ help of ``field_docs``.
 
 The routes reach the store through ``reading`` and ``proposing``. They use ``idempotency`` to
 recognise retries, ``renewals`` to keep leases through a fail-over, and ``moments`` to read the
-history. The sub-packages hold more code that several routes share:
+history. ``late_requests`` refuses requests that their clients have abandoned. The sub-packages hold more code that several routes share:
 
 - ``forwarding``: redirects or forwards requests to the leader.
 - ``bodies``: the JSON in requests and responses.

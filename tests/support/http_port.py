@@ -1,5 +1,7 @@
 """An application that echoes requests, and the HTTP server on a real port."""
 
+import math
+
 from attrs import define, field
 from twisted.internet import reactor
 from twisted.internet.defer import maybeDeferred
@@ -52,6 +54,9 @@ class Echo:
 
     def identity_lines(self):
         return b"Served-By: echo\r\n"
+
+    def outdated_before(self):
+        return -math.inf
 
     def explain(self, error):
         return error if isinstance(error, Problem) else None

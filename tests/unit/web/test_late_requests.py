@@ -1,0 +1,135 @@
+"""A proxy's kernel delivers a request long after its client has given up."""
+
+import pytest
+
+from minicloud.http.limits import CHECK_INTERVAL_S
+from minicloud.node.contact import MIN_LOST_AFTER_S
+from minicloud.raft.messages import AppendEntries
+from minicloud.web.late_requests import SILENT_S
+from tests.sim.stage import Traffic, elect, isolate, rejoin, settle
+from tests.support.memory_http import HEAD_END, encode_request
+from tests.unit.web.backups import NDJSON, download, restore
+
+LOST_S = MIN_LOST_AFTER_S + CHECK_INTERVAL_S + 0.1
+"""By then, a node without a leader has closed its silent connections."""
+
+ARRIVED = {
+    "nothing": lambda request: 0,
+    "half the head": lambda request: 10,
+    "the head": lambda request: request.index(HEAD_END) + len(HEAD_END),
+    "most of the body": lambda request: len(request) - 1,
+}
+"""How many bytes of a request arrive before its path is cut."""
+
+each_cut = pytest.mark.parametrize("arrived", ARRIVED)
+each_node = pytest.mark.parametrize("role", ["leader", "follower"])
+
+
+@pytest.fixture
+def world(make_world):
+    return make_world(forward_writes=True)
+
+
+class StuckRequest:
+    """A request on a connection that has been used before. Only its beginning has arrived."""
+
+    def __init__(self, world, role, arrived, method, target, headers, body):
+        self.connection = world.connect(role)
+        self.connection.request("GET", "/livez")
+        self.connection.response()
+        self.connection.methods.append(method)
+        request = encode_request(method, target, headers, body)
+        count = ARRIVED[arrived](request)
+        self._rest = request[count:]
+        if count:
+            self.connection.send(request[:count])
+        for _ in range(20):
+            world.pump()
+
+    def finish(self):
+        """Deliver the rest, and return the response."""
+        self.connection.send(self._rest)
+        return self.connection.response()
+
+
+@each_cut
+@each_node
+def test_a_lost_machine_that_returns_carries_out_nothing_old(world, role, arrived):
+    stuck = StuckRequest(world, role, arrived, "PUT", "/kv/a", {}, b"older")
+    isolate(world.cluster, world.id_of(role))
+    world.pass_time(LOST_S)
+    world.put("a", b"newer", node="other")
+    rejoin(world.cluster, world.id_of(role))
+    settle(world.cluster)
+    assert stuck.finish().problem == "request_timeout"
+    settle(world.cluster)
+    assert world.value("a") == b"newer"
+
+
+def test_a_node_without_a_leader_keeps_only_the_connections_that_are_in_use(world):
+    world.put("a")
+    settle(world.cluster)
+    isolate(world.cluster, world.id_of("follower"))
+    busy = world.connect("follower")
+    for _ in range(6):
+        busy.request("GET", "/kv/a?stale")
+        assert busy.response().code == 200
+        world.pass_time(1.0)
+    assert world.node("follower").has_lost_leader
+    world.pass_time(SILENT_S + CHECK_INTERVAL_S)  # Its machine may have gone off the network only now.
+    assert busy.closing
+    rejoin(world.cluster, world.id_of("follower"))
+    settle(world.cluster)
+
+
+def test_an_election_closes_no_connection(world):
+    connections = [world.connect(role) for role in ("leader", "follower", "other")]
+    world.pass_time(SILENT_S)
+    elect(world.cluster, world.id_of("other"))
+    world.pass_time(LOST_S)
+    assert not any(connection.closing for connection in connections)
+
+
+@each_cut
+@each_node
+def test_a_restore_cannot_arrive_after_its_repetition(world, role, arrived):
+    world.put("host")
+    backup = download(world)
+    stuck = StuckRequest(world, role, arrived, "POST", "/raft/restore", NDJSON, backup)
+    assert restore(world, backup, node="other").code == 200
+    world.put("order", b"paid")
+    assert stuck.finish().problem in ("request_timeout", "restore_lost")
+    settle(world.cluster)
+    assert world.value("order") == b"paid"
+
+
+def test_a_follower_that_has_not_heard_of_the_repetition_does_not_forward_a_late_restore(world):
+    world.put("host")
+    backup = download(world)
+    stuck = StuckRequest(world, "follower", "nothing", "POST", "/raft/restore", NDJSON, backup)
+    traffic = Traffic(world.cluster)
+    traffic.hold(AppendEntries, target=world.id_of("follower"))
+    assert restore(world, backup).code == 200
+    world.put("order", b"paid")
+    world.cluster.clock.call_in(0.2, traffic.release)
+    assert stuck.finish().problem == "request_timeout"
+    settle(world.cluster)
+    world.cluster.network.script = None
+    assert world.value("order") == b"paid"
+
+
+@each_node
+def test_a_restore_closes_the_connections_that_stay_silent_but_refuses_no_other_request(world, role):
+    silent = world.connect(role)
+    busy = world.connect(role)
+    world.put("host")
+    backup = download(world)
+    assert restore(world, backup).code == 200
+    settle(world.cluster)
+    busy.request("PUT", "/kv/order", {}, b"paid")
+    assert busy.response().code == 200
+    world.pass_time(CHECK_INTERVAL_S)
+    assert silent.closing
+    assert not busy.closing
+    busy.request("POST", "/raft/restore", NDJSON, backup)
+    assert busy.response().code == 200
