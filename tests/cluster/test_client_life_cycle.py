@@ -15,12 +15,6 @@ from tests.support.clients import CLIENTS, client_of
 from tests.support.cluster import TIMEOUT_S, nodes_in, wait_for
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with nodes_in(tmp_path_factory.mktemp("nodes")) as nodes:
-        yield nodes.add("node1", bootstrap_expect=1).start().wait_ready()
-
-
 @pytest.fixture(params=CLIENTS)
 def kind(request):
     return request.param

@@ -7,13 +7,6 @@ import pytest
 
 from minicloud import Client
 from tests.support.cloudctl_cluster import CloudctlCluster
-from tests.support.cluster import cluster_in
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudctlCluster]:
-    with cluster_in(tmp_path_factory.mktemp("nodes"), CloudctlCluster) as cluster:
-        yield cluster
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ import json
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,15 +11,8 @@ import pytest
 
 from minicloud.cli.commands.lock import LOCK_DELAY_S
 from tests.support.cloudctl_cluster import CloudctlCluster
-from tests.support.cluster import cluster_in
 from tests.support.person import CTRL_C, Person
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment, send_signal
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CloudctlCluster]:
-    with cluster_in(tmp_path_factory.mktemp("nodes"), CloudctlCluster) as cluster:
-        yield cluster
 
 
 @pytest.fixture(params=["follower", "leader"])

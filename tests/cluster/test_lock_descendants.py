@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from attrs import frozen
 
-from tests.support.cluster import Node, nodes_in, wait_for
+from tests.support.cluster import Node, wait_for
 from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, begin, run, send_signal
 
 pytestmark = [
@@ -93,12 +93,6 @@ class Locked:
     descendants: list[JobProcess]
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with nodes_in(tmp_path_factory.mktemp("node")) as cluster:
-        yield cluster.add("solo", bootstrap_expect=1).start().wait_ready()
-
-
 @contextmanager
 def locked(node: Node, folder: Path, *options: str, wrapper: tuple[str, ...] = ()) -> Iterator[Locked]:
     """Run JOB under the lock ``job``, and wait until all its processes run."""
@@ -108,7 +102,7 @@ def locked(node: Node, folder: Path, *options: str, wrapper: tuple[str, ...] = (
         listener.settimeout(START_LIMIT_S)
         job = [*wrapper, sys.executable, str(folder / "job.py"), str(listener.getsockname()[1]), "first"]
         command = [*CLOUDCTL, "lock", "job", *options, "--", *job]
-        cloudctl = begin(command, folder, folder / "log", folder / "log", MINICLOUD_SERVER=address_of(node))
+        cloudctl = begin(command, folder, folder / "log", folder / "log", MINICLOUD_SERVER=node.address)
         stack.callback(node.succeed, "DELETE", "/kv/job")
         stack.callback(cloudctl.wait)
         stack.callback(cloudctl.kill)
@@ -118,10 +112,6 @@ def locked(node: Node, folder: Path, *options: str, wrapper: tuple[str, ...] = (
             connection.settimeout(START_LIMIT_S)
             by_role[connection.recv(1)] = JobProcess(connection)
         yield Locked(cloudctl, first=by_role.pop(b"f"), descendants=list(by_role.values()))
-
-
-def address_of(node: Node) -> str:
-    return f"{node.host}:{node.http_port}"
 
 
 def is_held(node: Node) -> bool:
@@ -212,7 +202,7 @@ def test_the_job_of_a_lock_inside_a_job_gets_one_sigterm(node: Node, tmp_path: P
 @pytest.mark.parametrize(("name", "status"), [("TERM", 130), ("KILL", 137)])
 def test_a_job_that_signals_its_parent_is_ended(node: Node, tmp_path: Path, name: str, status: int) -> None:
     script = f"sleep 1; kill -{name} $PPID; exec sleep {2 * START_LIMIT_S}"
-    done = run(tmp_path, CLOUDCTL, "lock", "job", "--", "sh", "-c", script, MINICLOUD_SERVER=address_of(node))
+    done = run(tmp_path, CLOUDCTL, "lock", "job", "--", "sh", "-c", script, MINICLOUD_SERVER=node.address)
     assert (done.returncode, is_held(node)) == (status, False)
 
 
@@ -223,5 +213,5 @@ def test_a_script_runs_without_naming_its_interpreter(node: Node, tmp_path: Path
     script = tmp_path / name
     script.write_text(text)
     script.chmod(0o700)
-    done = run(tmp_path, CLOUDCTL, *command, "--", str(script), "word", MINICLOUD_SERVER=address_of(node))
+    done = run(tmp_path, CLOUDCTL, *command, "--", str(script), "word", MINICLOUD_SERVER=node.address)
     assert (done.returncode, done.stdout, done.stderr) == (0, "got word\n", "")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import Node, nodes_in, wait_for
+from tests.support.cluster import Node, wait_for
 from tests.support.person import CTRL_C, Person
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
 
@@ -21,12 +21,6 @@ pytestmark = [
 ]
 
 LOCK = shlex.join([*PYTHON_M_CLOUDCTL, "lock", "job", "--"])
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with nodes_in(tmp_path_factory.mktemp("node")) as cluster:
-        yield cluster.add("solo", bootstrap_expect=1).start().wait_ready()
 
 
 def python(text: str) -> str:

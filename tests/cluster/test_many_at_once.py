@@ -13,16 +13,10 @@ from minicloud import AsyncClient, Client
 from minicloud.client import ClientClosed, Compacted, Unavailable
 from minicloud.client.call_queue import HTTPX_CALLS_AT_ONCE
 from minicloud.client.runtime import Runtime
-from tests.support.cluster import TIMEOUT_S, nodes_in, wait_for
+from tests.support.cluster import TIMEOUT_S, wait_for
 
 WATCHES = 140
 """More than a pool of httpx has by default."""
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with nodes_in(tmp_path_factory.mktemp("nodes")) as nodes:
-        yield nodes.add("node1", bootstrap_expect=1).start().wait_ready()
 
 
 @pytest.fixture

@@ -27,15 +27,9 @@ linux = pytest.mark.skipif(sys.platform != "linux", reason="this needs Linux's /
 in_both_modes = pytest.mark.parametrize("mode", [(), ("--restart",)], ids=["once", "restart"])
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with nodes_in(tmp_path_factory.mktemp("node")) as cluster:
-        yield cluster.add("solo", bootstrap_expect=1).start().wait_ready()
-
-
 @pytest.fixture
 def server(node: Node) -> str:
-    return f"{node.host}:{node.http_port}"
+    return node.address
 
 
 @pytest.fixture

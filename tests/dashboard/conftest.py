@@ -1,4 +1,5 @@
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 import pytest_twisted
@@ -10,6 +11,8 @@ from tests.dashboard.browser import Browser
 from tests.dashboard.browser_fixture import running_browser  # noqa: F401 - a fixture
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.proxy import Proxy
+from tests.dashboard.real_node import node_with_token
+from tests.support.cluster import Cluster, Node, cluster_in
 
 
 @pytest.fixture
@@ -63,3 +66,22 @@ def make_proxy(nodes: FakeNodes, proxy_ports: list[IListeningPort]) -> Callable[
         return proxy, f"http://127.0.0.1:{port.getHost().port}/dashboard"
 
     return make
+
+
+@pytest.fixture
+def cluster(browser: Browser, tmp_path: Path) -> Iterator[Cluster]:
+    """Three real nodes."""
+    with cluster_in(tmp_path) as three:
+        yield three
+
+
+@pytest.fixture(scope="module")
+def shared_node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:  # noqa: F811
+    """A real node with a token, which the tests of one file share."""
+    with node_with_token(tmp_path_factory.mktemp("node")) as node:
+        yield node
+
+
+@pytest.fixture(scope="module")
+def node(shared_node: Node) -> Node:
+    return shared_node

@@ -6,25 +6,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from pathlib import Path
 
-import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.cluster_page import LIVE, STALE, click_on_card
 from tests.dashboard.real_cluster import open_dashboard, traffic
 from tests.dashboard.stopwatch import Stopwatch, assert_shown_in_time
-from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
+from tests.support.cluster import NAMES, Cluster, wait_for
 
 BANNER = "document.getElementById('banner-title').textContent"
-
-
-@pytest.fixture
-def cluster(browser: Browser, tmp_path: Path) -> Iterator[Cluster]:
-    with cluster_in(tmp_path) as three:
-        yield three
 
 
 def card(name: str, part: str) -> str:

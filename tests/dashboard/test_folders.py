@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 import pytest_twisted
@@ -13,7 +12,7 @@ from minicloud.cli.commands.keys import KEYS_IN_ONE_DELETE
 from tests.dashboard.browser import Browser
 from tests.dashboard.held_responses import INTERCEPT
 from tests.dashboard.keys_page import KeysPage
-from tests.dashboard.real_node import MARKUP, TOKEN, new_token, node_with_token, open_view, send
+from tests.dashboard.real_node import MARKUP, TOKEN, new_token, open_view, send
 from tests.support.cluster import Node
 
 STOP_HALF_WAY = """requests.replacement = (path, method, response, body) => {
@@ -23,12 +22,6 @@ STOP_HALF_WAY = """requests.replacement = (path, method, response, body) => {
     return Response.json({...progress, code: "outcome_unknown", detail: "Timed out."}, {status: 504});
 }"""
 """Turns the response to the next delete into an error that reports the delete's progress."""
-
-
-@pytest.fixture(scope="module")
-def shared_node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with node_with_token(tmp_path_factory.mktemp("node")) as node:
-        yield node
 
 
 @pytest.fixture

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
-import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser, Page
@@ -14,7 +12,6 @@ from tests.dashboard.real_node import (
     TOKEN,
     labelled,
     new_token,
-    node_with_token,
     open_view,
     send,
     stored,
@@ -23,12 +20,6 @@ from tests.dashboard.real_node import (
 from tests.support.cluster import Node
 
 FLAGS = 2**64 - 1
-
-
-@pytest.fixture(scope="module")
-def node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with node_with_token(tmp_path_factory.mktemp("node")) as node:
-        yield node
 
 
 async def choose_version(page: Page, index: int) -> None:

@@ -1,23 +1,14 @@
 """The Keys view on three real nodes."""
 
-from collections.abc import Iterator
-from pathlib import Path
 from urllib.parse import quote
 
-import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser
 from tests.dashboard.injections import MARKER, TEXTS
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.real_cluster import dashboard_url
-from tests.support.cluster import Cluster, cluster_in
-
-
-@pytest.fixture
-def cluster(browser: Browser, tmp_path: Path) -> Iterator[Cluster]:
-    with cluster_in(tmp_path) as three:
-        yield three
+from tests.support.cluster import Cluster
 
 
 def get(cluster: Cluster, name: str, key: str) -> bytes | None:

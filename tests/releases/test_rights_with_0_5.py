@@ -31,12 +31,8 @@ with Client.from_env() as kv:
 """
 
 
-def url_of(node):
-    return f"http://127.0.0.1:{node.http_port}"
-
-
 def client_of(*nodes, token=ADMIN_TOKEN):
-    return Client([url_of(node) for node in nodes], token=token, timeout_s=TIMEOUT_S)
+    return Client([node.url for node in nodes], token=token, timeout_s=TIMEOUT_S)
 
 
 @contextmanager
@@ -111,7 +107,7 @@ def test_a_client_of_0_5_takes_no_token_for_a_wider_one(source_of, tmp_path):
             admin.create_token("nightly", backup=True)
             variables = {
                 "PYTHONPATH": str(source_of("0.5")),
-                "MINICLOUD_SERVER": url_of(node),
+                "MINICLOUD_SERVER": node.url,
                 "AUTH_TOKEN": ADMIN_TOKEN,
             }
             done = run(tmp_path, (sys.executable, "-c", LIST_TOKENS), **variables)
@@ -131,6 +127,6 @@ def test_release_0_5_takes_the_keys_of_a_full_backup_and_refuses_the_rest(source
             with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.6"):
                 admin.restore(BytesIO(FULL_BACKUP.read_bytes()), all=True)
             assert admin.count() == 0
-            done = run(tmp_path, CLOUDCTL, "-s", url_of(node), "restore", str(FULL_BACKUP), "--yes", **old)
+            done = run(tmp_path, CLOUDCTL, "-s", node.url, "restore", str(FULL_BACKUP), "--yes", **old)
             assert done.returncode == 0, done.stderr
             assert (admin["log/text"], admin.tokens()) == ("Größe".encode(), ())

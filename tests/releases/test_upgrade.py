@@ -64,7 +64,7 @@ def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
 def test_an_upgraded_cluster_keeps_a_history_once_it_has_a_rule_and_undoes_a_delete(source_of, tmp_path):
     with cluster_of(tmp_path, PYTHONPATH=str(source_of("0.3")), **SNAPSHOTS) as cluster, load_on(cluster) as load:
         first = cluster.members["node1"]
-        with Client([url_of(node) for node in cluster.up]) as kv:
+        with Client([node.url for node in cluster.up]) as kv:
             kv.put("app/old", "written by 0.3")
             restart(cluster, load, "node1")
             kv.put("app/lost", "1", note="dropped, because two members could not read it")
@@ -104,7 +104,7 @@ def overwriting(cluster):
                 revision = kv.txn_json({"then": [{"put": {"key": key, "value": value}}]}, note=note).revision
             written.append((key, revision, value, note))
 
-    with Client([url_of(node) for node in cluster.up], timeout_s=TIMEOUT_S) as kv, ThreadPoolExecutor(1) as pool:
+    with Client([node.url for node in cluster.up], timeout_s=TIMEOUT_S) as kv, ThreadPoolExecutor(1) as pool:
         writing = pool.submit(write, kv)
         try:
             yield written
@@ -128,7 +128,7 @@ def test_a_cluster_of_0_4_keeps_every_version_and_then_drops_repeats_first(sourc
     with (
         cluster_of(tmp_path, PYTHONPATH=str(source_of("0.4")), **SNAPSHOTS) as cluster,
         load_on(cluster, count=1) as load,
-        Client([url_of(node) for node in cluster.up], timeout_s=TIMEOUT_S) as kv,
+        Client([node.url for node in cluster.up], timeout_s=TIMEOUT_S) as kv,
     ):
 
         def keeps_value_despite_repeats(key):
@@ -229,12 +229,8 @@ except LockTaken:
 """
 
 
-def url_of(node):
-    return f"http://127.0.0.1:{node.http_port}"
-
-
 def assert_old_and_new_clients_exclude_each_other(node, old, folder):
-    url = url_of(node)
+    url = node.url
     command = [sys.executable, "-c", TRY_LOCK, url]
     options = {"env": os.environ | old, "cwd": folder, "stdout": subprocess.PIPE, "text": True}
     with Client(url) as kv:
@@ -254,12 +250,12 @@ def test_locks_work_throughout_an_upgrade_and_leases_wait_for_its_end(source_of,
         restart(cluster, load, "node1")
         for node, message in ((first, "waits for that upgrade"), (last, "needs minicloud 0.3")):
             assert_old_and_new_clients_exclude_each_other(node, old, tmp_path)
-            with Client(url_of(node)) as kv, pytest.raises(ClientError, match=message):
+            with Client(node.url) as kv, pytest.raises(ClientError, match=message):
                 kv.create_lease()
         restart(cluster, load, "node2")
         restart(cluster, load, "node3")
         last.wait_until(lambda: last.ask("POST", "/leases?ttl=1m").status == 200, "leases work")
         assert_old_and_new_clients_exclude_each_other(first, old, tmp_path)
-        with Client(url_of(first)) as kv, kv.lock("job"):
+        with Client(first.url) as kv, kv.lock("job"):
             assert kv.item("job").document["lock"]
         assert_no_node_was_rebuilt(cluster)

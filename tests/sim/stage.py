@@ -155,6 +155,11 @@ def result(world: World, asked: Deferred[Any], timeout_s: float = CONVERGENCE_S)
     return outcome[0]
 
 
+def propose_directly(world: World, command: Command) -> Outcome:
+    """Propose a command on the leader itself. Unlike :func:`propose`, this involves no simulated client."""
+    return result(world, leader_of(world).node.propose(command, 5.0))
+
+
 def join(world: World, node_id: str, voter: bool = True) -> NodeResponse:
     """Ask the leader once to add a node, which need not be running."""
     machine = world.machines[node_id]

@@ -73,6 +73,15 @@ class Node:
     process: Fork | subprocess.Popen[bytes] | None = None
 
     @property
+    def address(self) -> str:
+        """The ``host:port`` for HTTP."""
+        return f"{self.host}:{self.http_port}"
+
+    @property
+    def url(self) -> str:
+        return f"http://{self.address}" if self.https is None else f"https://{self.address}"
+
+    @property
     def log(self) -> str:
         """The log, from before restarts too."""
         return self._output.read_text(encoding="utf-8") if self._output.exists() else ""

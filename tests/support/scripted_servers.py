@@ -67,6 +67,11 @@ class Network(MemoryNetwork):
         self.clock.advance(seconds)
         self.settle()
 
+    def pass_time(self, seconds: float) -> None:
+        """Advance the clock in small steps, and deliver the data after each."""
+        for _ in range(round(seconds * 10)):
+            self.advance(0.1)
+
     def start(self, call: Coroutine[Any, Any, Any]) -> Deferred[Any]:
         """Begin a call, and deliver its first request."""
         outcome = Deferred.fromCoroutine(call)
@@ -150,6 +155,11 @@ def redirect(location: str) -> Responder:
         return b""
 
     return reply
+
+
+def synced(revision: int) -> bytes:
+    """Return the event that tells a watch that it is up to date."""
+    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
 
 
 def silence(request: Any) -> int:

@@ -8,9 +8,10 @@ from minicloud.consul import ConsulApi
 from minicloud.http.limits import ServerLimits
 from minicloud.kv.commands import DeletePrefix, Expire, Leave, PutMany, RevokeLease
 from minicloud.node.instruments import Operations
+from minicloud.raft.messages import AppendEntries
 from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.web.settings import WebSettings
-from tests.sim.stage import ELECTION_S, elect, isolate, leader_of, others, settle, world_of
+from tests.sim.stage import ELECTION_S, Traffic, elect, isolate, leader_of, others, settle, world_of
 from tests.support.documented import check_documented
 from tests.support.memory_http import HEAD_END, Connection, MemoryNetwork, parse_response
 from tests.support.servers import make_server
@@ -236,3 +237,8 @@ class ScriptedWorld(HttpWorld):
 
     def pass_time(self, seconds):
         self.clock.advance(seconds)
+
+
+def hold_entries(world):
+    """Let the follower lag. It still hears from its leader."""
+    return Traffic(world.cluster).hold(AppendEntries, target=world.id_of("follower"))

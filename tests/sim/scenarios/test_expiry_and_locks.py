@@ -13,6 +13,7 @@ from minicloud.kv.commands import Add, Delete, Fence, IdempotentRequest, Precond
 from minicloud.kv.outcomes import AddDone, DeleteDone, FenceLost, KeyReused, PreconditionNotMet, PutDone
 from minicloud.node import admission, expiry
 from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
+from tests.sim.scenarios.changes import another_leader, restart_of_all
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -43,18 +44,6 @@ def cluster(**settings):
 
 def nothing(world):
     pass
-
-
-def another_leader(world):
-    elect(world, "n2")
-
-
-def restart_of_all(world):
-    for node_id in others(world):
-        world.kill(node_id)
-    for node_id in others(world):
-        world.start(node_id)
-    elect(world)
 
 
 def leader_that_got_a_snapshot(world):

@@ -20,7 +20,7 @@ from tests.sim.stage import (
     fall_behind,
     leader_of,
     others,
-    result,
+    propose_directly,
     settle,
     some_follower,
     world_of,
@@ -34,15 +34,11 @@ PARTS = [
 ]
 
 
-def propose(world, command):
-    return result(world, leader_of(world).node.propose(command, 5.0))
-
-
 def start():
     world = world_of(**SMALL)
     elect(world, "n1")
     for key, value in OLD.items():
-        propose(world, Put(key, value))
+        propose_directly(world, Put(key, value))
     settle(world)
     return world
 
@@ -69,7 +65,7 @@ def test_a_crash_in_the_middle_of_a_restore_leaves_the_old_store_or_the_new_one(
     """The crash comes while the last part is staged, or while the Restore is replicated or applied."""
     world = start()
     for part in PARTS[:-1]:
-        assert isinstance(propose(world, part), StageDone)
+        assert isinstance(propose_directly(world, part), StageDone)
     leader = leader_of(world)
     asked = ask(leader, lambda: leader.node.propose(PARTS[-1], 5.0))
     if turns:
@@ -95,15 +91,15 @@ def test_a_crash_in_the_middle_of_a_restore_leaves_the_old_store_or_the_new_one(
 def test_a_restore_continues_under_a_new_leader_and_after_a_snapshot():
     world = start()
     for part in PARTS[:3]:
-        propose(world, part)
+        propose_directly(world, part)
     follower = some_follower(world)
     fall_behind(world, Traffic(world), follower)
     settle(world)
     assert world.store(follower).staged.records.count == 6
     elect(world, others(world, "n1")[0])
     for part in PARTS[3:]:
-        propose(world, part)
-    assert isinstance(propose(world, Restore("r", len(NEW))), RestoreDone)
+        propose_directly(world, part)
+    assert isinstance(propose_directly(world, Restore("r", len(NEW))), RestoreDone)
     settle(world)
     assert [contents(process) for process in world.up] == [NEW] * 3
     check(world)
@@ -112,11 +108,11 @@ def test_a_restore_continues_under_a_new_leader_and_after_a_snapshot():
 def test_watchers_on_all_nodes_must_start_over_after_a_restore():
     world = start()
     for part in PARTS:
-        propose(world, part)
+        propose_directly(world, part)
     keys = WatchedKeys("", is_prefix=True)
     watches = [process.node.watch(keys, lambda: None) for process in world.up]
-    revision = propose(world, Restore("r", len(NEW))).revision
-    propose(world, Put("k", b""))
+    revision = propose_directly(world, Restore("r", len(NEW))).revision
+    propose_directly(world, Put("k", b""))
     settle(world)
     for process, watch in zip(world.up, watches, strict=True):
         with pytest.raises(ChangesCompacted):
@@ -130,11 +126,11 @@ def test_the_keys_of_an_abandoned_restore_are_dropped(monkeypatch):
     monkeypatch.setattr(restores, "SILENCE_S", 1.0)
     world = start()
     for part in PARTS[:3]:
-        propose(world, part)
+        propose_directly(world, part)
         world.run(0.8)
     assert all(process.node.store.staged is not None for process in world.up)
     world.run(0.6)
     assert all(process.node.store.staged is None for process in world.up)
-    assert propose(world, PARTS[3]) == RestoreLost()
-    assert propose(world, Abandon("r")).staged == 0
+    assert propose_directly(world, PARTS[3]) == RestoreLost()
+    assert propose_directly(world, Abandon("r")).staged == 0
     check(world)

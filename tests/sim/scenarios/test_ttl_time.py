@@ -7,6 +7,7 @@ import pytest
 from minicloud.kv.commands import Expire, Put
 from minicloud.node import ttl_time
 from minicloud.wire.handshake import COMMANDS_FORMAT
+from tests.sim.scenarios.changes import restart_of_all
 from tests.sim.scenarios.expiring import cluster_with_key, exists, expire_despite_elections, transfer
 from tests.sim.stage import (
     SMALL,
@@ -39,15 +40,7 @@ def kill_leader(world):
     world.start(node_id)
 
 
-def restart_all(world):
-    for node_id in others(world):
-        world.kill(node_id)
-    for node_id in others(world):
-        world.start(node_id)
-    elect(world)
-
-
-@pytest.mark.parametrize("change", [transfer, kill_leader, restart_all])
+@pytest.mark.parametrize("change", [transfer, kill_leader, pytest.param(restart_of_all, id="restart_all")])
 def test_a_key_expires_although_the_leader_changes_more_often(change):
     world = cluster_with_key(3)
     world.run(2.0)
@@ -136,7 +129,7 @@ def test_a_long_ttl_needs_few_entries_and_loses_little_when_all_nodes_restart(sn
     before = world.store("n1").applied_index
     world.run(75.0)
     assert world.store("n1").applied_index - before == 2
-    restart_all(world)
+    restart_of_all(world)
     world.run(0.1)
     assert 59.0 < used_s(world)[0] < 78.0
 

@@ -8,6 +8,7 @@ import pytest
 
 from minicloud.kv.commands import DeletePrefix, Put, PutMany
 from minicloud.kv.watch_buffer import WatchedKeys
+from tests.sim.scenarios.changes import another_leader
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -24,10 +25,6 @@ from tests.sim.stage import (
     world_of,
 )
 from tests.sim.watchers import SimulatedWatcher, check_streams
-
-
-def another_leader(world):
-    elect(world, "n2")
 
 
 def lost_leader(world):

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import pytest_twisted
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred, ensureDeferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.threads import deferToThread
 from twisted.web.server import Site
 
@@ -46,21 +46,12 @@ def start(*arguments: str, stdin: bytes = b"") -> CloudctlRun:
 
 
 @pytest.fixture
-def network() -> Network:
-    return Network()
-
-
-@pytest.fixture
 def server(network: Network) -> Iterator[Scripted]:
     page = Scripted(network, "here", [], None)
     listening = reactor.listenTCP(0, Site(page), interface="127.0.0.1")
     page.port = listening.getHost().port
     yield page
-    pytest_twisted.blockon(ensureDeferred(_stop(listening)))
-
-
-async def _stop(listening: Any) -> None:
-    await listening.stopListening()
+    pytest_twisted.blockon(maybeDeferred(listening.stopListening))
 
 
 @pytest.mark.thorough

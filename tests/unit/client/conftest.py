@@ -7,11 +7,6 @@ from tests.support.stand_in import StandInCluster
 
 
 @pytest.fixture
-def network() -> Network:
-    return Network()
-
-
-@pytest.fixture
 def make_cluster(network: Network):
     def make(**options):
         cluster = StandInCluster()

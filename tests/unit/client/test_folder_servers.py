@@ -43,11 +43,6 @@ def connect(network: Network, *servers: str) -> TwistedClient:
     return TwistedClient.from_env(*servers, reactor=network.clock, agent=network.agent())
 
 
-def let_pass(network: Network, seconds: float) -> None:
-    for _ in range(round(seconds * 10)):
-        network.advance(0.1)
-
-
 def stop(network: Network, server: str) -> None:
     del network.servers[server]
     network.cut(server)
@@ -57,7 +52,7 @@ def assert_stays(network: Network, kv: TwistedClient) -> None:
     for _ in range(3):
         with pytest.raises(Unavailable):
             network.result(kv.put("k", "v"))
-        let_pass(network, SETTLE_S + 1)
+        network.pass_time(SETTLE_S + 1)
     assert not any(server.startswith("new:") for server in network.dialled)
 
 
@@ -90,7 +85,7 @@ def test_without_tls_a_client_follows_one_move_at_a_time(network: Network, folde
     network.serve("b:80", always=DONE)
     folder.list("http://new", "http://b")
     network.result(kv.put("k", "v"), within_s=SETTLE_S / 2)
-    let_pass(network, SETTLE_S + 1)
+    network.pass_time(SETTLE_S + 1)
     stop(network, "b:80")
     folder.list("http://new", "http://newer")
     network.result(kv.put("k", "v"))
@@ -144,11 +139,11 @@ def test_a_list_is_not_taken_while_any_file_changes(network: Network, folder: Fo
     kv = connect(network)
     folder.list("a", "new")
     call = network.start(kv.put("k", "v"))
-    let_pass(network, SETTLE_S / 2)
+    network.pass_time(SETTLE_S / 2)
     folder.write(name, "https://a,https://new,https://more")
     with pytest.raises(Unavailable):
         network.result(call)
-    let_pass(network, SETTLE_S + 1)
+    network.pass_time(SETTLE_S + 1)
     network.result(kv.put("k", "v"))
 
 
@@ -197,7 +192,7 @@ def test_a_lock_outlasts_a_move(network: Network, folder: Folder, before: str, a
     stop(network, "a:443")
     if is_frozen:
         network.serve("a:443", always=silence)
-    let_pass(network, 20)
+    network.pass_time(20)
     assert not lock.is_lost
     network.result(lock.__aexit__(None, None, None))
 
@@ -228,12 +223,12 @@ def test_a_watch_resumes_at_the_new_servers_and_forgets_the_old(network: Network
     watching = network.start(watch())
     folder.list("new")
     stop(network, "a:443")
-    let_pass(network, 5)
+    network.pass_time(5)
     assert values == [b"before", b"after"]
     assert network.seen[-1].headers["last-event-id"] == "1"
     network.dialled.clear()
     stop(network, "new:443")
-    let_pass(network, 5)
+    network.pass_time(5)
     assert set(network.dialled) == {"new:443"}
     watching.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
 
@@ -245,7 +240,7 @@ def test_a_mirror_follows(network: Network, folder: Folder) -> None:
     mirror = network.result(kv.mirror("app/").__aenter__())
     folder.list("new")
     stop(network, "a:443")
-    let_pass(network, 5)
+    network.pass_time(5)
     assert list(mirror.values()) == [b"after"]
     network.result(kv.close())
 

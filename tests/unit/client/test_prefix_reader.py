@@ -125,21 +125,16 @@ def waiting_for_change(network: Network):
     return network.start(reader.wait_for_change(network.result(reader.read()), quiet_s=1, longest_s=4))
 
 
-def pass_time(network: Network, seconds: float) -> None:
-    for _ in range(round(seconds * 10)):
-        network.advance(0.1)
-
-
 @pytest.mark.thorough
 def test_only_a_real_change_ends_the_wait(network: Network, world: RealWorld) -> None:
     write(network, put("a/x", 0))
     waiting = waiting_for_change(network)
     write(network, put("a/x", 0), put("b/heartbeat", 0, ttl=1), put("other", 0))
-    pass_time(network, 3)
+    network.pass_time(3)
     assert not waiting.called
     deleted_at = write(network, delete("a/x"))
     assert network.result(waiting, within_s=1.5) == deleted_at
-    pass_time(network, 0.5)
+    network.pass_time(0.5)
     assert world.node().watchers == 0
 
 
@@ -149,7 +144,7 @@ def test_the_wait_outlasts_a_burst_but_not_endless_changes(network: Network, wor
     began_s = network.clock.seconds()
     for number in range(20):
         write(network, put(f"{PREFIXES[number % 2]}x", number))
-        pass_time(network, 0.5)
+        network.pass_time(0.5)
         if waiting.called:
             break
     assert 4 <= network.clock.seconds() - began_s < 6
@@ -158,7 +153,7 @@ def test_the_wait_outlasts_a_burst_but_not_endless_changes(network: Network, wor
 @pytest.mark.thorough
 def test_a_lost_connection_ends_the_wait(network: Network, world: RealWorld) -> None:
     waiting = waiting_for_change(network)
-    pass_time(network, 0.5)
+    network.pass_time(0.5)
     del network.servers[SERVER]
     network.cut(SERVER)
     assert network.result(waiting, within_s=1.5) == 0

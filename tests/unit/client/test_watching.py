@@ -9,7 +9,7 @@ import pytest
 from minicloud.client import Compacted, InvalidResponse, Unavailable, WatchEvent
 from minicloud.client.requests import STREAM_READ_TIMEOUT_S
 from minicloud.client.routing.redirects import MEMBERS
-from tests.support.scripted_servers import STEP_S, Network, Responder, problem, raw, silence
+from tests.support.scripted_servers import STEP_S, Network, Responder, problem, raw, silence, synced
 
 A, B = "a:9001", "b:9002"
 
@@ -24,10 +24,6 @@ def put(key: str, revision: int, event_id: str = "") -> bytes:
 
 
 DELETE_C = b'event: delete\nid: 6\ndata: {"key":"c","revision":6,"previous_revision":3}\n\n'
-
-
-def synced(revision: int) -> bytes:
-    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
 
 
 def stream(*pieces: bytes, ends: bool = True, cluster: str = "first") -> Responder:

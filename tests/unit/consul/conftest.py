@@ -4,12 +4,6 @@ from tests.support.world import RealWorld, new_cluster
 from tests.unit.consul.client import ConsulClient
 
 
-@pytest.fixture(scope="module")
-def clusters():
-    """Clusters that tests have left as they were. It takes longer to found one than to run most tests."""
-    return []
-
-
 @pytest.fixture
 def make_client(clusters):
     """Make a client of a follower, each time in another cluster."""

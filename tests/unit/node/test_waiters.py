@@ -21,7 +21,7 @@ from minicloud.kv.outcomes import Acquired, NotAcquired
 from minicloud.node.errors import NodeStopping, NotLeader, ProposalUnresolved, StoreFull
 from minicloud.node.waiters import ABSENCE_S, GRACE_S
 from minicloud.raft.messages import AppendReply
-from tests.sim.stage import Traffic, ask, elect, isolate, leader_of, result, world_of
+from tests.sim.stage import Traffic, ask, elect, isolate, leader_of, propose_directly, result, world_of
 
 
 @pytest.fixture
@@ -29,10 +29,6 @@ def world():
     world = world_of()
     elect(world, "n1")
     return world
-
-
-def run(world, command):
-    return result(world, leader_of(world).node.propose(command, 5.0))
 
 
 def wait(world, ticket, wait_s=200.0):
@@ -52,7 +48,7 @@ def test_each_acquisition_costs_three_entries_however_many_wait(world):
         world.until(lambda response=response: response.is_there, 0.2, "the next waiter gets the lock")
         assert isinstance(response.result, Acquired)
         assert not any(later.is_there for later in responses[number + 1 :])
-        run(world, Delete("k"))
+        propose_directly(world, Delete("k"))
     assert store(world).applied_index <= 3 * 20 + 6
 
 
@@ -65,7 +61,7 @@ def test_a_waiter_keeps_its_place_between_requests_without_a_log_entry(world):
     index = store(world).applied_index
     first = wait(world, "first")
     assert store(world).applied_index == index
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     world.run(0.2)
     assert (first.is_there, second.is_there) == (True, False)
 
@@ -75,7 +71,7 @@ def test_the_order_outlasts_a_change_of_leader(world):
     elect(world, "n2")
     world.run(0.1)
     assert all(isinstance(response.error, NotLeader) for response in old)
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     second, first = wait(world, "second"), wait(world, "first")
     assert (first.is_there, second.is_there) == (True, False)
 
@@ -86,7 +82,7 @@ def test_many_dead_waiters_delay_a_lock_by_one_grace(world):
     for number in range(5):
         wait(world, f"dead{number}", wait_s=0.6)
     alive = wait(world, "alive")
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     world.until(lambda: alive.is_there, 0.6 + GRACE_S + 0.8, "the living waiter gets the lock")
     assert isinstance(alive.result, Acquired)
     assert not store(world).queues
@@ -107,14 +103,14 @@ def test_when_the_first_waiter_leaves_the_next_has_its_turn(world):
     wait(world, "holder")
     wait(world, "first", wait_s=0)
     second = wait(world, "second")
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     result(world, leader_of(world).node.leave(Leave("k", ("first",), releases=True), 5.0))
     world.until(lambda: second.is_there, 0.1, "it gets the lock")
 
 
 def test_a_request_ends_when_its_ticket_has_left_or_the_node_stops(world):
     _holder, left, stopped = [wait(world, ticket) for ticket in ("holder", "left", "stopped")]
-    run(world, Leave("k", ("left",)))
+    propose_directly(world, Leave("k", ("left",)))
     world.until(lambda: left.is_there, 0.5, "it ends")
     assert not left.result.is_queued
     leader_of(world).node.stop()
@@ -122,11 +118,11 @@ def test_a_request_ends_when_its_ticket_has_left_or_the_node_stops(world):
 
 
 def test_a_lease_keeps_its_keys_while_it_is_renewed_and_ends_across_an_election(world):
-    lease = run(world, GrantLease(2000)).lease
-    run(world, Put("k", b"", lease=lease))
+    lease = propose_directly(world, GrantLease(2000)).lease
+    propose_directly(world, Put("k", b"", lease=lease))
     for _ in range(2):
         world.run(1.5)
-        run(world, RenewLease(lease))
+        propose_directly(world, RenewLease(lease))
     world.run(1.0)
     elect(world, "n2")
     assert 0.5 < leader_of(world).node.expires_in("k", store(world).get("k")) < 1.1
@@ -134,9 +130,9 @@ def test_a_lease_keeps_its_keys_while_it_is_renewed_and_ends_across_an_election(
 
 
 def test_the_delay_of_a_session_and_a_token_run_out(world):
-    session = run(world, GrantLease(500, session=Session(delay_ms=1000))).lease
-    run(world, ConsulSteps((Step("lock", "k", session=session),)))
-    run(world, CreateToken("app", b"d" * 32, ttl_ms=1500))
+    session = propose_directly(world, GrantLease(500, session=Session(delay_ms=1000))).lease
+    propose_directly(world, ConsulSteps((Step("lock", "k", session=session),)))
+    propose_directly(world, CreateToken("app", b"d" * 32, ttl_ms=1500))
     world.run(1.3)
     assert (store(world).leases.is_delayed("k"), len(store(world).tokens)) == (True, 1)
     world.run(0.5)
@@ -146,9 +142,9 @@ def test_the_delay_of_a_session_and_a_token_run_out(world):
 def test_a_full_store_takes_locks_but_no_more_data():
     world = world_of(1, store_limits=(("n1", 20_000),))
     elect(world)
-    run(world, Put("filler", b"v" * 19_600))
-    session = run(world, GrantLease(9000, session=Session())).lease
-    assert not run(world, ConsulSteps((Step("lock", "consul", session=session),))).failures
+    propose_directly(world, Put("filler", b"v" * 19_600))
+    session = propose_directly(world, GrantLease(9000, session=Session())).lease
+    assert not propose_directly(world, ConsulSteps((Step("lock", "consul", session=session),))).failures
     assert isinstance(wait(world, "native").result, Acquired)
     for data in (Put("new", b"", lease=session), ConsulSteps((Step("set", "new"),))):
         response = ask(leader_of(world), lambda data=data: leader_of(world).node.propose(data, 5.0))
@@ -163,7 +159,7 @@ def test_the_queue_of_a_lock_is_no_way_into_a_full_store():
     leader = leader_of(world)
     bulky = ask(leader, lambda: leader.node.acquire(Acquire("k", b"v" * 100_000, 9000, "bulky", "queue"), 200.0, 5.0))
     small = wait(world, "small")
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     world.until(lambda: bulky.is_there, 1.0)
     assert isinstance(bulky.error, StoreFull)
     world.until(lambda: small.is_there, 2 * GRACE_S, "the next waiter gets the lock")
@@ -203,7 +199,7 @@ def test_a_release_and_the_next_turn_commit_together(world, release):
 def test_what_releases_nothing_costs_the_waiter_no_entry(world, command):
     _holder, first = wait(world, "holder"), wait(world, "first")
     index = store(world).applied_index
-    run(world, command)
+    propose_directly(world, command)
     world.run(0.1)
     assert (first.is_there, store(world).applied_index) == (False, index + 1)
 
@@ -212,11 +208,11 @@ def test_what_releases_nothing_costs_the_waiter_no_entry(world, command):
 def test_a_waiter_keeps_its_place_if_the_release_fails_after_all(world):
     holder, first, second = [wait(world, ticket) for ticket in ("holder", "first", "second")]
     fence = Fence("k", holder.result.create_revision)
-    run(world, IdempotentRequest("id", b"f" * 16, Put("other", b"")))
-    run(world, IdempotentRequest("id", b"g" * 16, Delete("k", fence=fence)))
+    propose_directly(world, IdempotentRequest("id", b"f" * 16, Put("other", b"")))
+    propose_directly(world, IdempotentRequest("id", b"g" * 16, Delete("k", fence=fence)))
     world.run(2 * GRACE_S)
     assert (first.is_there, store(world).get("k").create_revision) == (False, fence.create_revision)
-    run(world, Delete("k", fence=fence))
+    propose_directly(world, Delete("k", fence=fence))
     assert isinstance(first.result, Acquired) and not second.is_there
 
 
@@ -224,7 +220,7 @@ def test_a_release_gives_nothing_to_a_waiter_without_a_request_or_to_the_one_beh
     wait(world, "holder")
     wait(world, "away", wait_s=0)
     second = wait(world, "second")
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     world.run(0.2)
     assert store(world).is_free("k") and not second.is_there
 
@@ -269,6 +265,6 @@ def test_a_waiter_keeps_its_place_if_the_release_reaches_a_leader_that_is_cut_of
     world.until(lambda: first.is_there, GRACE_S / 2, "the waiter can look for the new leader")
     assert isinstance(first.error, ProposalUnresolved)
     world.until(lambda: world.leader is not None and world.leader.node_id != "n1", 2.0)
-    run(world, Delete("k"))
+    propose_directly(world, Delete("k"))
     second, first = wait(world, "second"), wait(world, "first")
     assert (first.is_there, second.is_there) == (True, False)

@@ -496,3 +496,11 @@ class RaftNetwork:
             follower = self.servers.get(node_id)
             if follower is not None and follower.disk.hard_state.current_term == raft.current_term:
                 assert follower.disk.last_index >= progress.match_index, "acknowledged and not on disk"
+
+
+def led(node_ids: str = "abc", seed: int = 0, non_members: str = "") -> RaftNetwork:
+    """Return a network in which ``a`` leads, and has sent its first heartbeat."""
+    network = RaftNetwork(node_ids, seed, non_members=non_members)
+    network.elect("a")
+    network.heartbeat()
+    return network

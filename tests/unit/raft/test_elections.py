@@ -23,7 +23,7 @@ from minicloud.raft.messages import (
 )
 from minicloud.raft.role import Role
 from minicloud.raft.table import REACTIONS
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, RaftNetwork
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, RaftNetwork, led
 
 CRASH_POINTS = (
     "before hard state",
@@ -32,13 +32,6 @@ CRASH_POINTS = (
     "before apply",
     "before advance",
 )
-
-
-def led(node_ids: str = "abc", seed: int = 0) -> RaftNetwork:
-    network = RaftNetwork(node_ids, seed)
-    network.elect("a")
-    network.heartbeat()
-    return network
 
 
 def give_log(network: RaftNetwork, node_id: str, term: int, *terms: int, voted_for: str = "") -> None:

@@ -8,14 +8,16 @@ from minicloud.raft.entries import EntryKind
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly
 from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat, TimeoutNow
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Packet, RaftNetwork, learner, member, voters
-
-
-def led(node_ids: str = "abc", non_members: str = "") -> RaftNetwork:
-    network = RaftNetwork(node_ids, non_members=non_members)
-    network.elect("a")
-    network.heartbeat()
-    return network
+from tests.unit.raft.network import (
+    ELECTION_TICKS,
+    LONG_ELECTION_TICKS,
+    Packet,
+    RaftNetwork,
+    learner,
+    led,
+    member,
+    voters,
+)
 
 
 def is_ack(packet: Packet) -> bool:

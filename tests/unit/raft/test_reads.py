@@ -13,14 +13,7 @@ from minicloud.raft.messages import (
     ReadIndexRequest,
 )
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Packet, RaftNetwork, learner, voters
-
-
-def led(node_ids: str = "abc", non_members: str = "") -> RaftNetwork:
-    network = RaftNetwork(node_ids, non_members=non_members)
-    network.elect("a")
-    network.heartbeat()
-    return network
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Packet, RaftNetwork, learner, led, voters
 
 
 def is_heartbeat(packet: Packet) -> bool:

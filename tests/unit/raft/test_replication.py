@@ -14,14 +14,7 @@ from minicloud.raft.progress import Mode
 from minicloud.raft.reads import AWAITING_TICKS
 from minicloud.raft.replication import BUSY_COMMITS
 from minicloud.raft.settings import RaftSettings
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Packet, RaftNetwork, entries_of
-
-
-def led(node_ids: str = "abc", seed: int = 0) -> RaftNetwork:
-    network = RaftNetwork(node_ids, seed)
-    network.elect("a")
-    network.heartbeat()
-    return network
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Packet, RaftNetwork, entries_of, led
 
 
 def is_append(packet: Packet) -> bool:

@@ -12,7 +12,7 @@ def is_snapshot(packet: Packet) -> bool:
     return isinstance(packet.message, InstallSnapshot)
 
 
-def led(node_ids: str = "abc") -> RaftNetwork:
+def just_elected(node_ids: str = "abc") -> RaftNetwork:
     network = RaftNetwork(node_ids)
     network.elect("a")
     return network
@@ -20,7 +20,7 @@ def led(node_ids: str = "abc") -> RaftNetwork:
 
 def lagging_follower() -> RaftNetwork:
     """Return a cluster whose leader has compacted entries that ``c`` missed."""
-    network = led()
+    network = just_elected()
     network.isolate("c")
     for number in range(6):
         network.write(b"%d" % number)
@@ -54,7 +54,7 @@ def test_a_follower_that_needs_compacted_entries_gets_a_snapshot() -> None:
 def test_a_server_restarts_from_its_snapshot_and_the_later_entries() -> None:
     """Section 7: with and without entries kept from before the snapshot."""
     for keep in (0, 3):
-        network = led()
+        network = just_elected()
         for number in range(8):
             network.write(b"%d" % number)
         network.take_snapshot("b", keep)
@@ -68,7 +68,7 @@ def test_a_server_restarts_from_its_snapshot_and_the_later_entries() -> None:
 
 def test_entries_kept_from_before_the_snapshot_save_a_slow_follower_from_needing_it() -> None:
     """Section 7."""
-    network = led()
+    network = just_elected()
     network.isolate("c")
     for number in range(4):
         network.write(b"%d" % number)
@@ -80,7 +80,7 @@ def test_entries_kept_from_before_the_snapshot_save_a_slow_follower_from_needing
 
 def test_a_silent_follower_gets_no_snapshot() -> None:
     """Section 7: a snapshot is large, and would be sent to a dead follower in vain."""
-    network = led()
+    network = just_elected()
     network.crash("c")
     for number in range(4):
         network.write(b"%d" % number)
@@ -169,7 +169,7 @@ def test_a_repeated_snapshot_is_acknowledged_but_not_installed_again() -> None:
 
 def test_a_snapshot_within_the_log_only_commits_its_entries() -> None:
     """Figure 13, step 6: the later entries may have been acknowledged, so they are kept."""
-    network = led()
+    network = just_elected()
     network.isolate("b")
     entries = tuple(Entry(2, index, data=b"%d" % index) for index in range(3, 7))
     for number in range(3, 7):
@@ -186,7 +186,7 @@ def test_a_snapshot_within_the_log_only_commits_its_entries() -> None:
 
 def test_a_snapshot_replaces_a_conflicting_log() -> None:
     """Figure 13, step 7: the whole log is discarded with its configurations."""
-    network = led()
+    network = just_elected()
     network.isolate("a")
     for number in range(9):
         network.propose(b"lost %d" % number, "a")
@@ -239,7 +239,7 @@ def test_a_snapshot_completed_after_its_leader_is_gone_is_installed() -> None:
 
 def test_a_chunk_of_an_older_term_is_rejected() -> None:
     """Figure 13, step 1."""
-    network = led()
+    network = just_elected()
     meta = SnapshotMeta(9, 1, voters("abc"), 1)
     assert network.step("b", "c", InstallSnapshot(1, meta, 0, b"", 0)) == [InstallSnapshotReply(2, 9, 0)]
     assert network["b"].log.base_index == 0
@@ -247,7 +247,7 @@ def test_a_chunk_of_an_older_term_is_rejected() -> None:
 
 def test_a_response_to_a_chunk_shows_that_the_follower_is_alive() -> None:
     """Thesis, section 6.2."""
-    network = led()
+    network = just_elected()
     network["a"].tick_count += 5
     network["a"].step("b", InstallSnapshotReply(2, 9, 0))
     assert network["a"].progress["b"].last_contact_tick == network["a"].tick_count
@@ -257,7 +257,7 @@ def test_a_response_to_a_chunk_shows_that_the_follower_is_alive() -> None:
 
 def test_compaction_never_causes_endless_work_for_a_silent_follower() -> None:
     """The leader waits for its next response, whatever was sent before."""
-    network = led()
+    network = just_elected()
     network.holding = lambda packet: packet.sender == "c"
     for number in range(12):
         network.propose(b"%d" % number + b"." * 500)

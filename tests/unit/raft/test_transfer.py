@@ -9,14 +9,7 @@ from minicloud.raft.entries import Entry, EntryKind
 from minicloud.raft.errors import LeaderOnly, Rejected, TransferPending
 from minicloud.raft.messages import AppendEntries, AppendReply, TimeoutNow, VoteRequest
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, RaftNetwork, learner, voters
-
-
-def led(node_ids: str = "abc", non_members: str = "") -> RaftNetwork:
-    network = RaftNetwork(node_ids, non_members=non_members)
-    network.elect("a")
-    network.heartbeat()
-    return network
+from tests.unit.raft.network import ELECTION_TICKS, RaftNetwork, learner, led, voters
 
 
 def test_leadership_is_transferred_without_a_timeout() -> None:

@@ -2,15 +2,7 @@ import pytest
 from twisted.logger import globalLogPublisher
 
 from tests.support.world import RealWorld, ScriptedWorld, new_cluster
-
-
-@pytest.fixture(scope="module")
-def clusters():
-    """Clusters that tests have left as they were. It takes longer to found one than to run most tests.
-
-    Only the tests of one file share them, because the order of files varies from run to run.
-    """
-    return []
+from tests.unit.web.event_stage import EventCluster
 
 
 @pytest.fixture
@@ -36,8 +28,17 @@ def make_world(clusters):
 
 
 @pytest.fixture
-def world(make_world):
-    return make_world()
+def world(request, make_world):
+    """Return servers of real nodes. The marks ``own_cluster`` and ``forwarding`` change them."""
+    options = {"forward_writes": True} if request.node.get_closest_marker("forwarding") else {}
+    if request.node.get_closest_marker("own_cluster"):
+        return RealWorld(new_cluster(), **options)
+    return make_world(**options)
+
+
+@pytest.fixture
+def forwarding(make_world):
+    return make_world(forward_writes=True)
 
 
 @pytest.fixture
@@ -51,7 +52,17 @@ def scripted():
     return ScriptedWorld()
 
 
+@pytest.fixture
+def scripted_forwarding():
+    return ScriptedWorld(forward_writes=True)
+
+
 @pytest.fixture(params=[pytest.param("leader", marks=pytest.mark.thorough), "follower"])
 def node(request):
     """The role of the node that gets the request. The quick tests ask only the follower, which involves the leader, too."""
     return request.param
+
+
+@pytest.fixture
+def stage():
+    return EventCluster()

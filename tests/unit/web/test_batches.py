@@ -68,13 +68,8 @@ def guarded(make_world):
 
 
 @pytest.fixture
-def forwarding(make_world):
-    return make_world(forward_writes=True)
-
-
-@pytest.fixture
-def scripted(make_scripted):
-    return make_scripted(forward_writes=True)
+def scripted(scripted_forwarding):
+    return scripted_forwarding
 
 
 # Each write keeps what is its own

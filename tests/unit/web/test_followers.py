@@ -104,16 +104,6 @@ def test_a_write_with_authorization_is_forwarded(make_world):
     assert world.ask("PUT", "/kv/a?redirect", BEARER, b"x", node="follower").code == 307
 
 
-@pytest.fixture
-def forwarding(make_world):
-    return make_world(forward_writes=True)
-
-
-@pytest.fixture
-def scripted_forwarding(make_scripted):
-    return make_scripted(forward_writes=True)
-
-
 def test_a_follower_forwards_on_request(world):
     response = world.ask("PUT", "/kv/a?forward", body=b"x", node="follower")
     revision = world.revision()

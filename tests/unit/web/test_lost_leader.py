@@ -14,6 +14,8 @@ from tests.sim.stage import ELECTION_S, settle
 from tests.support.memory_http import encode_request
 from tests.unit.web.credentials import JSON
 
+pytestmark = pytest.mark.forwarding
+
 LINES = {"Content-Type": "application/x-ndjson"}
 FOLLOWERS = ("follower", "other")
 
@@ -28,13 +30,8 @@ WRITES = {
 
 
 @pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
-
-
-@pytest.fixture
-def scripted(make_scripted):
-    return make_scripted(forward_writes=True)
+def scripted(scripted_forwarding):
+    return scripted_forwarding
 
 
 def send(world, *request, node="follower"):

@@ -1,15 +1,8 @@
 """What version 0.1 served, and 0.2 had renamed or left out."""
 
-import pytest
 from attrs import evolve
 
 from minicloud.web.limits import TOLERANCE_FRESH_S, TOLERANCE_RETRY_S, TOLERANCE_TIMEOUT_S
-from tests.unit.web.event_stage import EventCluster
-
-
-@pytest.fixture
-def stage():
-    return EventCluster()
 
 
 def test_changes_are_also_sent_as_news(stage):

@@ -1,5 +1,3 @@
-import json
-
 import pytest
 from hypothesis import given
 
@@ -17,6 +15,7 @@ from minicloud.wire.handshake import (
     encode_handshake,
     rejection,
 )
+from tests.unit.wire.lines import line
 from tests.unit.wire.strategies import handshakes
 
 NONCE = "0123456789abcdef" * 2
@@ -32,10 +31,6 @@ HELLO = {
 }
 CHALLENGE = {"type": "challenge", "cluster_id": "c1", "instance_id": "i2", "nonce": NONCE, "proof": PROOF}
 REFUSED = {"type": "refused", "code": "removed", "detail": "you are no member", "configuration_index": 7}
-
-
-def line(fields, **changes):
-    return json.dumps(fields | changes).encode()
 
 
 @given(handshakes)

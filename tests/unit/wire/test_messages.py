@@ -13,15 +13,12 @@ from minicloud.raft.entries import Entry, EntryKind, SnapshotMeta
 from minicloud.wire import limits
 from minicloud.wire.errors import WireError
 from minicloud.wire.messages import decode_message, encode_message
+from tests.unit.wire.lines import line
 from tests.unit.wire.strategies import messages
 
 META = {"index": 5, "term": 2, "configuration": {"members": []}, "configuration_index": 0}
 APPEND = {"type": "append_entries", "term": 4, "prev_log_index": 7, "prev_log_term": 2, "commit_index": 6}
 INSTALL = {"type": "install_snapshot", "term": 4, "snapshot": META, "offset": 0, "total_bytes": 4, "data": "AAAA"}
-
-
-def line(fields, **changes):
-    return json.dumps(fields | changes).encode()
 
 
 def entry(term, index):

@@ -8,11 +8,6 @@ from tests.unit.cli.in_process import pipe_in
 from tests.unit.cli.real_routes import simulated_cluster
 
 
-@pytest.fixture
-def world(network, monkeypatch):
-    return simulated_cluster(network, monkeypatch)
-
-
 def stored(cloudctl, prefix):
     lines = map(json.loads, cloudctl("export", prefix).out.splitlines())
     return {line["key"].removeprefix(prefix): line.get("value", line.get("value_base64")) for line in lines}

@@ -12,13 +12,6 @@ from tests.unit.cli.bench_server import BenchServer
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
 
-@pytest.fixture
-def store(network: Network) -> BenchServer:
-    store = BenchServer()
-    network.serve(SERVER, always=store)
-    return store
-
-
 def bench(cloudctl: Cloudctl, *arguments: str, **more: Any) -> Any:
     return cloudctl("bench", *arguments, "--duration", "0.5", "--keys", "5", "--connections", "2", **more)
 

@@ -13,11 +13,6 @@ from minicloud.client.arguments import moment_text
 from tests.unit.cli.real_routes import simulated_cluster, token_file, versions
 
 
-@pytest.fixture(autouse=True)
-def world(network, monkeypatch):
-    return simulated_cluster(network, monkeypatch)
-
-
 def test_each_way_to_write_takes_a_note(cloudctl, tmp_path):
     (tmp_path / "txn.json").write_text('{"then": [{"put": {"key": "t", "value": "1"}}]}')
     (tmp_path / "keys.env").write_text("i=1\n")

@@ -10,12 +10,6 @@ from minicloud.cli.commands.retention import DEFAULT_AGE_S, DEFAULT_VERSIONS
 from minicloud.kv.history.versions import DEFAULT_RULE
 from tests.support.scripted_servers import document
 from tests.unit.cli.in_process import SERVER, answer
-from tests.unit.cli.real_routes import simulated_cluster
-
-
-@pytest.fixture
-def world(network, monkeypatch):
-    return simulated_cluster(network, monkeypatch)
 
 
 def test_rules_are_set_listed_and_removed(cloudctl, world):

@@ -13,16 +13,8 @@ from minicloud.cli.commands.shell import _read_words, only_reads, split
 from tests.support.person import CTRL_C, CTRL_D, CTRL_U, TAB, UP, Person
 from tests.support.ports import free_ports
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
-from tests.unit.cli.fake_node import fake_node
 
 PROMPT = b"minicloud> "
-
-
-@pytest.fixture(scope="module")
-def node() -> Iterator[str]:
-    """A node with the key ``k``, whose value is ``value``."""
-    with fake_node() as server:
-        yield server
 
 
 @pytest.fixture

@@ -13,11 +13,6 @@ from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import simulated_cluster, token_file
 
 
-@pytest.fixture
-def world(network, monkeypatch):
-    return simulated_cluster(network, monkeypatch)
-
-
 def values(cloudctl):
     return dict(line.split("\t") for line in cloudctl("list", "--values").out.decode().splitlines())
 

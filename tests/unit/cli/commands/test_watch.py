@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.task import deferLater
 
 from minicloud.cli.commands import watch
-from tests.support.scripted_servers import NO_LEADER, Network, Responder, problem, raw, silence
+from tests.support.scripted_servers import NO_LEADER, Network, Responder, problem, raw, silence, synced
 from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
 
 DATA = {"key": "a\u202eb", "value_base64": "/w==", "revision": 8, "previous_revision": None, "expires_in": None}
@@ -60,10 +60,6 @@ def change(revision: int, *, is_last: bool | None = True, event_id: str | None =
     data = {"key": "k", "value": "v", "revision": revision} | ({} if is_last is None else {"ends_revision": is_last})
     event_id = (f"{revision}" if is_last else f"{revision}.1") if event_id is None else event_id
     return (f"id: {event_id}\n" * bool(event_id) + f"event: put\ndata: {json.dumps(data)}\n\n").encode()
-
-
-def synced(revision: int) -> bytes:
-    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
 
 
 @pytest.fixture

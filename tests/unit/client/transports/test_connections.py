@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import pytest_twisted
 from twisted.internet import reactor, ssl
-from twisted.internet.defer import ensureDeferred
+from twisted.internet.defer import maybeDeferred
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThread
 from twisted.web.resource import Resource
@@ -52,11 +52,7 @@ def page() -> KeyResource:
 def port(page: KeyResource) -> Iterator[int]:
     listening = reactor.listenTCP(0, Site(page), interface="127.0.0.1")
     yield listening.getHost().port
-    pytest_twisted.blockon(ensureDeferred(_stop(listening)))
-
-
-async def _stop(listening: Any) -> None:
-    await listening.stopListening()
+    pytest_twisted.blockon(maybeDeferred(listening.stopListening))
 
 
 @pytest_twisted.ensureDeferred
@@ -170,7 +166,7 @@ def serve_https(page: KeyResource) -> Iterator[ServeHttps]:
 
     yield serve
     for listening in ports:
-        pytest_twisted.blockon(ensureDeferred(_stop(listening)))
+        pytest_twisted.blockon(maybeDeferred(listening.stopListening))
 
 
 without_warnings = pytest.mark.filterwarnings("ignore:Passing pyOpenSSL:DeprecationWarning")

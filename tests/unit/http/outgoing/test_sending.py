@@ -9,11 +9,6 @@ from minicloud.http.outgoing.sender import ClientResponse, NotSent, Sender
 from tests.support.scripted_servers import Network, found
 
 
-@pytest.fixture
-def network() -> Network:
-    return Network()
-
-
 def send(sender: Sender, url: str, method: str = "GET", body: bytes | None = None) -> Deferred[ClientResponse]:
     return Deferred.fromCoroutine(sender.fetch(method, url, [("X-Mine", "yes")], body, timeout_s=5.0, max_bytes=1000))
 

@@ -6,12 +6,7 @@ from minicloud.kv.commands import DeletePrefix, Forget, PutMany
 from minicloud.kv.history import listing, read_ahead
 from minicloud.kv.history.listing import Gap
 from tests.support.stores import finish
-from tests.unit.kv.history.stores import new_store, put, run
-
-
-@pytest.fixture
-def store():
-    return new_store()
+from tests.unit.kv.history.stores import put, run
 
 
 @pytest.fixture

@@ -9,12 +9,7 @@ from minicloud.kv.history.versions import RevisionTime
 from minicloud.kv.outcomes import RewriteDone
 from minicloud.kv.store import Store
 from tests.support.stores import finish
-from tests.unit.kv.history.stores import DAY_MS, new_store, put, run
-
-
-@pytest.fixture
-def store():
-    return new_store()
+from tests.unit.kv.history.stores import DAY_MS, put, run
 
 
 def edits(plan):

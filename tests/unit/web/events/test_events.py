@@ -11,12 +11,6 @@ from minicloud.web.limits import MAX_STREAMS
 from tests.support.memory_http import encode_request
 from tests.unit.web.event_stage import EventClient, EventCluster, split_events
 
-
-@pytest.fixture
-def stage():
-    return EventCluster()
-
-
 # The head
 
 

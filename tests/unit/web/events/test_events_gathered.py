@@ -7,12 +7,6 @@ from attrs import evolve
 
 from minicloud.node.errors import ReadTimeout
 from minicloud.web.limits import OUTAGE_MEMORY_S, WATCH_S
-from tests.unit.web.event_stage import EventCluster
-
-
-@pytest.fixture
-def stage():
-    return EventCluster()
 
 
 def gathered(page, node_id):

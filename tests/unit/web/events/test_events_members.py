@@ -44,11 +44,6 @@ def response(body, head="HTTP/1.1 200 OK", further=""):
     return f"{head}\r\n{length}{further}\r\n".encode() + body
 
 
-@pytest.fixture
-def stage():
-    return EventCluster()
-
-
 def own_status(stage, node_id, **changed):
     status = stage.ask("/raft/status", node_id).json
     return json.dumps({**status, **changed}).encode()

@@ -1,7 +1,6 @@
 """The rates event, which has a sample for each second."""
 
 import pytest
-from twisted.internet.task import Clock
 
 from minicloud.common.latencies import Latencies
 from minicloud.web.events.rates import Newest, Rates
@@ -9,11 +8,6 @@ from minicloud.web.limits import KEPT_SAMPLES, SAMPLE_LATENCIES, SHORTEST_SAMPLE
 from tests.unit.web.event_stage import EventCluster
 
 KEY = "/kv/{key}"
-
-
-@pytest.fixture
-def clock():
-    return Clock()
 
 
 @pytest.fixture

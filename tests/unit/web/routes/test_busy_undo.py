@@ -10,14 +10,9 @@ from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
 from tests.unit.web.undoing import counts, reasons, state, undo
 
-pytestmark = pytest.mark.thorough
+pytestmark = [pytest.mark.thorough, pytest.mark.own_cluster]
 
 HOUR_MS = 3_600_000
-
-
-@pytest.fixture
-def world():
-    return RealWorld(new_cluster())
 
 
 class Team:

@@ -2,10 +2,7 @@
 
 import pytest
 
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
+pytestmark = pytest.mark.forwarding
 
 
 def add(world, target, node="leader", **options):

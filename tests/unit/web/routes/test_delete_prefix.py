@@ -7,10 +7,7 @@ from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import DeletePrefixDone
 from minicloud.node.errors import ProposalLost
 
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
+pytestmark = pytest.mark.forwarding
 
 
 def test_all_keys_with_the_prefix_are_deleted(world, node):

@@ -4,10 +4,7 @@ import pytest
 
 from minicloud.common.durations import parse_seconds
 
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
+pytestmark = pytest.mark.forwarding
 
 
 def left_s(world, key="a", node="leader"):

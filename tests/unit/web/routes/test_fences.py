@@ -4,6 +4,8 @@ import pytest
 
 from tests.unit.web.backups import NDJSON
 
+pytestmark = pytest.mark.forwarding
+
 JSON = {"Content-Type": "application/json"}
 WRITES = [
     ("PUT", "/kv/a", {}, b"new"),
@@ -13,11 +15,6 @@ WRITES = [
     ("POST", "/txn", JSON, b'{"then":[{"delete":{"key":"a"}}]}'),
     ("POST", "/kv", NDJSON, b'{"key":"a","value":"new"}'),
 ]
-
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
 
 
 def fenced(target, lock, revision):

@@ -11,17 +11,13 @@ from minicloud.node import expiry
 from minicloud.web.routes.backup import REVISIONS_NOT_RAISED
 from minicloud.wire.handshake import COMMANDS_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, elect, settle, world_of
-from tests.support.world import WALL_CLOCK, RealWorld, new_cluster
+from tests.support.world import WALL_CLOCK, RealWorld
 from tests.unit.web.backups import download, lines_of, restore, with_checksum
 from tests.unit.web.watchers import Watcher
 
+pytestmark = pytest.mark.own_cluster
+
 FIRST = int(WALL_CLOCK * REVISIONS_PER_S)
-
-
-@pytest.fixture
-def world():
-    """A cluster that no other test reuses, because its revisions stay high."""
-    return RealWorld(new_cluster())
 
 
 def backup_of(cluster_id="other", revision=20):

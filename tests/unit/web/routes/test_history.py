@@ -13,13 +13,9 @@ from tests.support.memory_http import parse_response
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
 
+pytestmark = pytest.mark.own_cluster
+
 NDJSON = {"Accept": "application/x-ndjson"}
-
-
-@pytest.fixture
-def world():
-    """A cluster of its own, because a reused one would have a history."""
-    return RealWorld(new_cluster())
 
 
 def versions(world, target, *fields, **options):

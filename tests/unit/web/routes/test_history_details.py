@@ -6,12 +6,7 @@ from minicloud.web.limits import MAX_LARGE_FORGETS
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
 
-pytestmark = pytest.mark.thorough
-
-
-@pytest.fixture
-def world():
-    return RealWorld(new_cluster())
+pytestmark = [pytest.mark.thorough, pytest.mark.own_cluster]
 
 
 def test_the_history_is_filtered_by_author_and_by_revision(node):

@@ -7,14 +7,10 @@ import pytest
 from minicloud.kv.commands import IdempotentRequest, Put, Transaction
 from minicloud.wire.commands import format_of
 from minicloud.wire.handshake import HISTORY_FORMAT
-from tests.support.world import RealWorld, new_cluster
+
+pytestmark = pytest.mark.own_cluster
 
 FLAGS = 2**64 - 1
-
-
-@pytest.fixture
-def world():
-    return RealWorld(new_cluster())
 
 
 def shown(world):

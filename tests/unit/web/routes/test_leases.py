@@ -8,12 +8,9 @@ import pytest
 from minicloud.kv.commands import GrantLease, Session
 from minicloud.web.session_ids import session_id
 
+pytestmark = pytest.mark.forwarding
+
 JSON = {"Content-Type": "application/json"}
-
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
 
 
 def create(world, query="ttl=1m", **options):

@@ -7,12 +7,9 @@ import pytest
 from minicloud.metrics.gauges import NodeGauges
 from minicloud.node.errors import NotLeader
 
+pytestmark = pytest.mark.forwarding
+
 LOCK = "/locks/job?ttl=1m"
-
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
 
 
 def take(world):

@@ -10,12 +10,7 @@ from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
 from tests.unit.web.undoing import counts, reasons, state, undo
 
-pytestmark = pytest.mark.thorough
-
-
-@pytest.fixture
-def world():
-    return RealWorld(new_cluster())
+pytestmark = [pytest.mark.thorough, pytest.mark.own_cluster]
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from minicloud.web.limits import MAX_IMPORTED_KEYS
 from minicloud.wire.handshake import RIGHTS_FORMAT
 from tests.sim.stage import Traffic, elect, fall_behind, isolate, rejoin, settle, world_of
 from tests.support.memory_http import dechunk, encode_request
-from tests.support.world import RealWorld
+from tests.support.world import RealWorld, hold_entries
 from tests.unit.web.backups import EMPTY
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
 from tests.unit.web.watchers import Watcher
@@ -29,11 +29,6 @@ def world(make_world):
 
 def revoke(world, name="app", node="leader"):
     assert world.ask("DELETE", f"/tokens/{name}", BEARER, node=node).json["name"] == name
-
-
-def hold_entries(world):
-    """Let the follower get only heartbeats."""
-    return Traffic(world.cluster).hold(AppendEntries, target=world.id_of("follower"))
 
 
 def test_a_token_is_created_listed_and_revoked(world, node):

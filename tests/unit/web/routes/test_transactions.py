@@ -12,12 +12,9 @@ from minicloud.kv.outcomes import ResultsTooLarge, TransactionFailed
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from tests.support.memory_http import encode_request
 
+pytestmark = pytest.mark.forwarding
+
 JSON = {"Content-Type": "application/json"}
-
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
 
 
 def transact(world, body, node="leader", headers=JSON):

@@ -9,21 +9,16 @@ from minicloud.client.mirrors import STALE_AFTER_S
 from minicloud.kv import watch_buffer
 from minicloud.kv.commands import Delete, Put
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
-from minicloud.raft.messages import AppendEntries
 from minicloud.web.limits import CATCH_UP_TIMEOUT_S, EXPORT_PATIENCE_S, HEARTBEAT_S
-from tests.sim.stage import Traffic, isolate, settle
-from tests.support.world import RealWorld, new_cluster
+from tests.sim.stage import isolate, settle
+from tests.support.world import hold_entries
 from tests.unit.web.watchers import Watcher
+
+pytestmark = pytest.mark.own_cluster
 
 STEP_S = 0.05
 
 TIMED = {"Minicloud-Heartbeat": "timed"}
-
-
-@pytest.fixture
-def world():
-    """A cluster that no other test uses, because these tests leave faults behind."""
-    return RealWorld(new_cluster())
 
 
 @pytest.fixture
@@ -64,11 +59,6 @@ def cut_links(world):
     for _, pump in world.network.links:
         pump.serverIO.abortConnection()
     world.network.settle()
-
-
-def hold_entries(world):
-    """Let the follower lag. It still hears from its leader."""
-    return Traffic(world.cluster).hold(AppendEntries, target=world.id_of("follower"))
 
 
 def forget_a_password(world):
