@@ -11,6 +11,7 @@ from random import Random, SystemRandom
 
 from attrs import field, frozen
 
+from minicloud.client.holders import Holders
 from minicloud.client.lookups import Resolver, resolve_in_thread
 from minicloud.client.series import IdleSeries
 from minicloud.common.clock import monotonic
@@ -23,7 +24,8 @@ ID_BYTES = 16
 class Runtime:
     """The clock, random numbers and resolver of a client. The defaults suit a real process.
 
-    ``TwistedClient`` takes the time and the lookups from its reactor instead.
+    ``TwistedClient`` takes the lookups from its reactor instead, and also the time if that reactor
+    is a simulated one.
     """
 
     now: Callable[[], float] = monotonic
@@ -37,6 +39,8 @@ class Runtime:
     """The pool of unused Idempotency-Key sequences; see the module ``series``. All clients of this
     runtime share it, so that a short-lived client does not have to start a new sequence.
     """
+    holders: Holders = field(factory=Holders, init=False)
+    """The locks and leases that the clients of this runtime hold."""
 
     def new_id(self) -> str:
         """Return a random id, in hexadecimal digits."""

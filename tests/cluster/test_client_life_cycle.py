@@ -9,7 +9,16 @@ from contextlib import suppress
 
 import pytest
 
-from minicloud.client import AsyncClient, Client, ClientClosed, ErrorResponse, LockLost, LockTaken, Unavailable
+from minicloud.client import (
+    AsyncClient,
+    Client,
+    ClientClosed,
+    ErrorResponse,
+    LeaseLost,
+    LockLost,
+    LockTaken,
+    Unavailable,
+)
 from tests.support.certificates import Authority
 from tests.support.clients import CLIENTS, client_of
 from tests.support.cluster import TIMEOUT_S, nodes_in, wait_for
@@ -53,6 +62,28 @@ def test_locks_and_leases_last_as_long_as_their_blocks(kv):
     assert (kv.count("app/"), lock.is_lost, lease.is_lost) == (0, True, True)
     with pytest.raises(LockLost), kv.lock("app/lock"):
         kv.delete("app/lock")
+
+
+def test_a_job_under_a_lock_with_at_least_runs_once(kv):
+    runs = []
+    for worker in range(3):
+        with suppress(LockTaken), kv.lock("app/nightly", at_least="10m"):
+            runs.append(worker)
+    assert runs == [0]
+    assert 500 < kv.item("app/nightly").expires_in_s <= 600
+
+
+def test_a_write_that_the_node_refuses_shows_the_loss_of_its_lock_or_lease(kv):
+    with pytest.raises(LockLost), kv.lock("app/lock", ttl=600) as lock:
+        kv.delete("app/lock")
+        with pytest.raises(LockLost):
+            kv.apply("app/", {"a": 1}, fence=lock)
+        assert lock.is_lost
+    with pytest.raises(LeaseLost), kv.lease(ttl=600) as lease:
+        kv.revoke_lease(lease)
+        with pytest.raises(LeaseLost):
+            kv.txn(then=[{"put": {"key": "app/a", "value": "1", "lease": lease}}])
+        assert lease.is_lost
 
 
 def test_a_lock_object_has_one_block_at_a_time(kv):

@@ -52,8 +52,10 @@ class TurnLock:
     async def _hold(self) -> None:
         """Hold the lock until this is cancelled. If the lock is lost, queue for it again."""
         while self.is_wanted:
+            lock = self._client.lock(self._lock_name, LOCK_TTL_S, value=self._instance_name)
+            lock.logs_loss = False
             try:
-                async with self._client.lock(self._lock_name, LOCK_TTL_S, value=self._instance_name) as lock:
+                async with lock:
                     self._trouble.end()
                     self._lock = lock
                     await lock.lost

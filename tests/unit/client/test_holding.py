@@ -1,0 +1,266 @@
+"""A lock or a lease ends with its block, and its loss is seen, whatever else the program does."""
+
+import asyncio
+import enum
+import time
+from datetime import timedelta
+
+import httpx
+import pytest
+from attrs import define, field
+from twisted.internet.selectreactor import SelectReactor
+
+from minicloud.client import AsyncClient, Client, LeaseLost, LockLost, TwistedClient
+from minicloud.client.runtime import Runtime
+from minicloud.common.durations import parse_seconds
+from tests.support.clients import Synchronous
+from tests.support.scripted_servers import PUT_DONE, document, problem
+
+SERVER = "a:9001"
+TIMEOUT_S = 30
+TTL_S = 600
+"""So long that no renewal is due during a test."""
+
+DONE = PUT_DONE | {"create_revision": 12, "deleted": True, "id": 17, "ttl": "10m", "key_count": 0}
+FENCE_LOST = {"status": 412, "code": "fence_lost", "detail": "it is gone"}
+NO_LEASE = {"status": 404, "code": "lease_not_found", "detail": "it is gone", "lease": 17}
+QUEUED = {"status": 409, "code": "lock_taken", "queued": True}
+
+
+@define
+class FakeNode:
+    """Accepts every request, until ``refusal`` is set."""
+
+    refusal: dict | None = None
+    requests: list[httpx.Request] = field(factory=list)
+
+    def respond(self, request):
+        self.requests.append(request)
+        if self.refusal is None:
+            return httpx.Response(200, json=DONE)
+        headers = {"Content-Type": "application/problem+json"}
+        return httpx.Response(self.refusal["status"], json=self.refusal, headers=headers)
+
+    async def respond_slowly(self, request):
+        for _ in range(20):
+            await asyncio.sleep(0)
+        return self.respond(request)
+
+    def client(self, server=SERVER):
+        return Client(server, transport=httpx.MockTransport(self.respond))
+
+    def async_client(self):
+        return AsyncClient(SERVER, transport=httpx.MockTransport(self.respond_slowly))
+
+    def respond_to_twisted(self, request):
+        self.requests.append(httpx.Request(request.method.decode(), f"http://{SERVER}{request.uri.decode()}"))
+        if self.refusal is None:
+            return document(DONE)(request)
+        return problem(**self.refusal)(request)
+
+
+@pytest.fixture
+def node():
+    return FakeNode()
+
+
+@pytest.fixture(params=[Client, AsyncClient, TwistedClient])
+def kv(request, node, network):
+    if request.param is Client:
+        yield node.client()
+    elif request.param is AsyncClient:
+        with asyncio.Runner() as runner:
+            yield Synchronous(runner.run, node.async_client())
+    else:
+        network.serve(SERVER, always=node.respond_to_twisted)
+        yield Synchronous(network.result, network.client(SERVER))
+
+
+def logged(caplog):
+    return [record.getMessage() for record in caplog.records if record.name == "minicloud"]
+
+
+# A loss
+
+
+@pytest.mark.parametrize("as_text", [False, True])
+def test_a_lock_is_lost_as_soon_as_a_write_with_its_fence_is_refused(kv, node, caplog, as_text):
+    with pytest.raises(LockLost), kv.lock("a b/lock", TTL_S) as lock:
+        fence = lock.fence if as_text else lock
+        node.refusal = FENCE_LOST
+        for _ in range(2):
+            with pytest.raises(LockLost):
+                kv.add("k", fence=fence)
+            assert lock.is_lost
+    assert logged(caplog) == ["The lock 'a b/lock' is lost: it is gone"]
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_a_lease_is_lost_as_soon_as_a_write_with_it_is_refused(kv, node, caplog, in_transaction):
+    with pytest.raises(LeaseLost), kv.lease(TTL_S) as lease:
+        node.refusal = NO_LEASE | {"status": 409 if in_transaction else 404}
+        with pytest.raises(LeaseLost):
+            if in_transaction:
+                kv.txn(then=[{"put": {"key": "k", "value": "v", "lease": lease}}])
+            else:
+                kv.put("k", "v", lease=lease.id)
+        assert lease.is_lost
+    assert logged(caplog) == ["The lease 17 is lost: it is gone"]
+
+
+def test_a_refusal_because_of_another_lock_or_lease_is_no_loss(kv, node, caplog):
+    with kv.lock("lock", TTL_S) as lock, kv.lease(TTL_S) as lease:
+        node.refusal = FENCE_LOST
+        with pytest.raises(LockLost):
+            kv.put("k", "v", fence="lock:11", lease=lease)
+        node.refusal = NO_LEASE | {"lease": 16}
+        with pytest.raises(LeaseLost):
+            kv.put("k", "v", fence=lock, lease=16)
+        node.refusal = None
+        assert not (lock.is_lost or lease.is_lost)
+    assert logged(caplog) == []
+
+
+def test_a_refusal_counts_if_another_client_gets_it_from_the_same_cluster(node):
+    with pytest.raises(LeaseLost), node.client().lease(TTL_S) as lease:
+        node.refusal = NO_LEASE
+        with pytest.raises(LeaseLost):
+            node.client("other-cluster:9001").put("k", "v", lease=lease.id)
+        assert not lease.wait_lost(0)
+        with pytest.raises(LeaseLost):
+            node.client().put("k", "v", lease=lease)
+        lease._renewing.join(TIMEOUT_S)
+        assert lease.wait_lost(0) and not lease._renewing.is_alive()
+
+
+def test_a_loss_that_only_the_release_meets_is_logged(kv, node, caplog):
+    with pytest.raises(ZeroDivisionError), kv.lock("lock", TTL_S):
+        node.refusal = FENCE_LOST
+        raise ZeroDivisionError
+    assert logged(caplog) == ["The lock 'lock' is lost: it is gone"]
+
+
+def test_a_refusal_fires_lost(network):
+    network.serve(SERVER, document(DONE), problem(**FENCE_LOST))
+    kv = network.client(SERVER)
+    lock = network.result(kv.lock("lock", TTL_S).__aenter__())
+    with pytest.raises(LockLost):
+        network.result(kv.put("k", "v", fence=lock))
+    assert lock.lost.called
+
+
+def test_a_refusal_in_another_task_cancels_the_block(node):
+    async def hold():
+        kv = node.async_client()
+        async with asyncio.timeout(TIMEOUT_S), kv.lock("lock", TTL_S) as lock:
+            node.refusal = FENCE_LOST
+            await asyncio.gather(kv.put("k", "v", fence=lock), return_exceptions=True)
+            await asyncio.Event().wait()
+
+    with pytest.raises(LockLost):
+        asyncio.run(hold())
+
+
+@pytest.mark.parametrize("step_s", [-3600, 3600])
+def test_a_step_of_the_wall_clock_does_not_change_when_a_lock_is_lost(network, step_s):
+    """A real reactor's time is the wall clock."""
+    passed_s = 0
+    reactor = SelectReactor()
+    network.serve(SERVER, document(DONE))
+    kv = TwistedClient(SERVER, reactor=reactor, agent=network.agent(), runtime=Runtime(now=lambda: passed_s))
+    lock = kv.lock("lock", TTL_S)
+    try:
+        network.result(lock.acquire())
+        reactor.seconds = lambda: time.time() + step_s
+        assert not lock.is_lost
+        passed_s = TTL_S
+        assert lock.is_lost
+    finally:
+        reactor.waker.connectionLost(None)
+
+
+# Cancellation
+
+
+async def cancel_like_anyio(task):
+    """Cancel a task in each turn of the loop, until it has ended."""
+    while not task.done():
+        task.cancel()
+        await asyncio.sleep(0)
+    assert task.cancelled()
+
+
+@pytest.mark.parametrize("held", ["lock", "lease", "place in the queue"])
+def test_a_task_that_is_cancelled_again_and_again_gives_back_what_it_holds(node, caplog, held):
+    async def hold():
+        async with node.async_client() as kv, kv.lease(TTL_S) if held == "lease" else kv.lock("lock", TTL_S):
+            has_entered.set()
+            await asyncio.Event().wait()
+
+    async def cancel():
+        task = asyncio.create_task(hold())
+        while not has_entered.is_set() and len(node.requests) < 2:
+            await asyncio.sleep(0)
+        await cancel_like_anyio(task)
+        return node.requests[-1].method
+
+    has_entered = asyncio.Event()
+    node.refusal = QUEUED if held == "place in the queue" else None
+    assert asyncio.run(cancel()) == "DELETE"
+    assert logged(caplog) == []
+
+
+# at_least
+
+
+@pytest.mark.parametrize("at_least", ["10m", 600, timedelta(minutes=10)])
+def test_at_least_keeps_the_lock_after_its_block_and_after_a_crash(kv, node, at_least):
+    with kv.lock("nightly", ttl=60, at_least=at_least):
+        pass
+    taken, released = node.requests
+    assert (taken.method, released.method) == ("POST", "PUT")
+    assert parse_seconds(taken.url.params["ttl"]) == 600
+    assert 600 - TIMEOUT_S < parse_seconds(released.url.params["ttl"]) <= 600
+
+
+@pytest.mark.parametrize(("options", "mode"), [({}, "try"), ({"timeout_s": TIMEOUT_S}, "queue")])
+@pytest.mark.parametrize("at_least", ["10m", "0s"])
+def test_at_least_waits_only_if_a_timeout_is_given(kv, node, at_least, options, mode):
+    with kv.lock("nightly", at_least=at_least, **options):
+        assert node.requests[0].url.params["mode"] == mode
+
+
+@pytest.mark.parametrize("at_least", [-1, "soon", float("nan")])
+def test_at_least_must_be_a_duration(kv, at_least):
+    with pytest.raises(ValueError, match="at_least must be"):
+        kv.lock("nightly", at_least=at_least)
+
+
+# Subclasses of str
+
+Names = enum.Enum("Names", {"REPORT": "a&b/report"}, type=str)
+
+
+class Escaping(str):
+    """Like Jinja's Markup, this escapes what is added to it."""
+
+    __slots__ = ()
+
+    def __add__(self, other):
+        return Escaping(str.__add__(self, other.replace("&", "&amp;")))
+
+    def __radd__(self, other):
+        return Escaping(other) + self
+
+
+@pytest.mark.parametrize("name", [Names.REPORT, Escaping("report")], ids=["enum", "markup"])
+def test_a_subclass_of_str_is_sent_like_its_text(kv, node, name):
+    def sent_with(name):
+        node.requests.clear()
+        with kv.lock(name, TTL_S) as lock, kv.lease(TTL_S, name=name):
+            kv.put(name, name, ttl=5, fence=lock, note=name)
+            kv.delete(name, fence=lock)
+        urls = [request.url.copy_remove_param("timeout").copy_remove_param("ticket") for request in node.requests]
+        return [(url.path, dict(url.params)) for url in urls]
+
+    assert sent_with(name) == sent_with(str.__str__(name))
