@@ -252,5 +252,7 @@ RARE: dict[str, Callable[[], None]] = {
     "consul_reads_are_stale": calling.read_from_a_lagging_follower_with_consul,
     "plan_fits_any_undo": calling.pass_plans_to_other_undos,
     "age_slides_between_pages": calling.read_pages_slowly,
+    "outcomes_forgotten_after_a_minute": calling.write_while_the_proxy_is_cut_off,
+    "late_restore_is_carried_out": calling.restore_while_the_proxy_is_cut_off,
 }
 """Bugs that need a rare order of events, with the scenario that catches each."""

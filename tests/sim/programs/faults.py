@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
@@ -12,6 +13,7 @@ from tests.sim.fault_kinds.targets import Undo, not_injected
 
 if TYPE_CHECKING:
     from tests.sim.plan import Fault
+    from tests.sim.programs.tcp import End
     from tests.sim.run import Run
 
 SLOW_BYTES_PER_S = (300, 3000)
@@ -31,6 +33,41 @@ def cut_program(run: Run, fault: Fault) -> Undo:
     out = [(host, node) for node in nodes]
     back = [(node, host) for node in nodes]
     return cut_all(run, random.choice((out, back, out + back)))
+
+
+def cut_proxy(run: Run, fault: Fault) -> Undo:
+    """Cut one node off from all hosts, but not from its peers. Choose the node to which the hosts have the most connections."""
+    hosts = [host.node_id for host in run.fleet.hosts]
+    connections = Counter(end.other.host for end in run.fleet.servers.tcp.ends if end.host in hosts)
+    if not connections:
+        return not_injected
+    ((node, _count),) = connections.most_common(1)
+    return _cut_from_hosts(run, node)
+
+
+def cut_proxy_at_restore(run: Run, fault: Fault) -> Undo:
+    """Like ``cut_proxy``, but wait until a restore is sent, and choose its node. A client pings that node just before."""
+    tcp = run.fleet.servers.tcp
+    heals = []
+
+    def look(end: End, data: bytes) -> None:
+        if data.startswith(b"POST /raft/restore"):
+            tcp.on_write = None
+            heals.append(_cut_from_hosts(run, end.other.host))
+            run.fleet.health.disturb()
+
+    def undo() -> None:
+        tcp.on_write = None
+        for heal in heals:
+            heal()
+
+    tcp.on_write = look
+    return undo
+
+
+def _cut_from_hosts(run: Run, node: str) -> Undo:
+    hosts = [host.node_id for host in run.fleet.hosts]
+    return cut_all(run, [(host, node) for host in hosts] + [(node, host) for host in hosts])
 
 
 def reset_program(run: Run, fault: Fault) -> Undo:
@@ -92,3 +129,6 @@ PROGRAM_FAULTS: dict[str, Callable[[Run, Fault], Undo]] = {
     for function in (cut_program, reset_program, freeze_program, slow_program, lagging_follower)
 }
 """By name. Seeds depend on the order."""
+
+PROXY_FAULTS = {function.__name__: function for function in (cut_proxy, cut_proxy_at_restore)}
+"""The faults that only runs with a proxy have."""

@@ -27,7 +27,7 @@ from tests.sim.programs.following import FollowingProgram
 from tests.sim.programs.health import Health
 from tests.sim.programs.hosts import Host
 from tests.sim.programs.log import Log
-from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, MethodCall, Program, Unverifiable, check_effects
+from tests.sim.programs.program import PREFIX, MethodCall, Program, Unverifiable, check_effects
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -128,8 +128,8 @@ class Fleet:
         self.writes: list[MethodCall] = []
         self.final_checks: list[Callable[[], None]] = []
         """Checks that something has never happened. They must wait for the end of the run."""
-        self.possible_restores = 0
-        """The calls of ``restore`` that have not said that they changed nothing."""
+        self.restores: list[history.RestoreSpan] = []
+        """For each call of ``restore``, when it may have taken effect."""
         self.followers: list[FollowingProgram] = []
         self.is_catching_up = False
         """Whether the followers' time to catch up runs. They must not spend it on pauses of their own."""
@@ -231,5 +231,7 @@ class Fleet:
             check_effects(call, self.log)
         for check in self.final_checks:
             check()
-        if self.log.model.restores and not self.possible_restores:
-            raise Violation(NOTHING_CHANGED, f"all restores have failed, but there are {self.log.model.restores}")
+        for revision in self.log.model.restores:
+            if not any(span.after < revision <= span.through for span in self.restores):
+                detail = f"there is one at revision {revision}, but the calls allow only {self.restores}"
+                raise Violation("no restore takes effect after it was refused or repeated", detail)

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 from io import BytesIO
+from math import inf
 
-from minicloud.client import Conflict, ErrorResponse, NotFound, NotKept, Unavailable
+from attrs import define
+
+from minicloud.client import Conflict, ErrorResponse, NotFound, NotKept, OutcomeUnknown, Unavailable
 from minicloud.kv import commands
 from tests.sim.programs import tokens
 from tests.sim.programs.log import permanent_values_of
@@ -85,6 +88,15 @@ async def set_rule(program: Program) -> None:
     await program.call(f"keep {versions} of {prefix!r}", program.admin.set_history_rule(prefix, versions=versions))
 
 
+@define
+class RestoreSpan:
+    """The revisions at which the attempts of one call of ``restore`` may take effect."""
+
+    after: int
+    through: float = inf
+    """Infinite while the outcome is unknown."""
+
+
 async def restore(program: Program) -> None:
     """Make a backup, and restore it a little later. A client may repeat a restore, so it can take effect more than once.
 
@@ -100,6 +112,19 @@ async def restore(program: Program) -> None:
         await tokens.check_rights(program, program.host.new_client(created.result.secret))
 
 
+async def _restore_once(program: Program, backup: bytes, with_all: bool) -> tuple[MethodCall, RestoreSpan]:
+    span = RestoreSpan(after=program.log.model.revisions[-1])
+    program.fleet.restores.append(span)
+    restoring = program.admin.restore(BytesIO(backup), all=with_all)
+    # Another restore may replace it.
+    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=True)
+    if isinstance(call.error, Unavailable | Conflict):
+        span.through = span.after
+    elif not call.has_failed:
+        span.through = call.result.revision
+    return call, span
+
+
 async def _back_up_and_restore(program: Program, revoked_token: str = "") -> bool:
     """Return whether all has succeeded."""
     with_all = bool(revoked_token)
@@ -110,13 +135,12 @@ async def _back_up_and_restore(program: Program, revoked_token: str = "") -> boo
     if with_all and (await program.call("revoke", program.admin.revoke_token(revoked_token))).has_failed:
         return False
     await program.pause(program.ttl_s)
-    program.fleet.possible_restores += 1
-    restoring = program.admin.restore(BytesIO(saved.result), all=with_all)
-    # Another restore may replace it.
-    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=True)
-    if isinstance(call.error, Unavailable | Conflict):
-        program.fleet.possible_restores -= 1
-    elif not call.has_failed:
+    call, span = await _restore_once(program, saved.result, with_all)
+    if isinstance(call.error, OutcomeUnknown) and program.fleet.world.settings.has_proxy:
+        call, repetition = await _restore_once(program, saved.result, with_all)  # as an operator would
+        if not call.has_failed:
+            span.through = repetition.through
+    if not call.has_failed:
         expect(call, call.result.revision in program.log.model.restores, True)
         restored = permanent_values_of(program.state_at(call, call.result.revision), PREFIX)
         is_true = any(permanent_values_of(state, PREFIX) == restored for state in states)

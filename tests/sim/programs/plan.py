@@ -11,7 +11,7 @@ from minicloud.wire.handshake import FORMAT
 from tests.sim.faults import FAULTS
 from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
 from tests.sim.programs.faults import PROGRAM_FAULTS
-from tests.sim.programs.fleet import FOLLOWERS, NEED_TOKENS, PROGRAMS
+from tests.sim.programs.fleet import FOLLOWERS, HOSTS, NEED_TOKENS, PROGRAMS
 from tests.sim.programs.patient import PREPARE_S
 from tests.sim.settings import SimSettings
 
@@ -75,6 +75,15 @@ LOST_MACHINE_FAULTS = ("stop", "isolate", "power")
 LOST_FOR_S = 4.5
 """Longer than an election, plus the time for which a request may wait after it."""
 
+LONG_CUT_S = 70.0
+"""A cut that lasts longer than clients retry, but not as long as a node keeps an idle connection."""
+
+SHORT_CUTS_S = (5.0, 15.0)
+"""Cuts that often last until a restore has timed out, and has been repeated."""
+
+STUCK_WRITES = ("put", "add", "add", "transact", "delete_prefix", "import_keys", "undo")
+"""The programs whose requests get stuck in a proxy."""
+
 TTLS_MS = (400, 1000, 2000)
 
 
@@ -94,7 +103,10 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
     settings = _with_way_to_nodes(settings, Random(f"way of {seed}"))
     stretch = random.choice(STRETCHES)
     has_minute_of_lag = bool(kinds) and random.random() < MINUTE_OF_LAG_SHARE
-    settings = evolve(settings, **(SLOW_TIMERS if stretch > 1 or has_minute_of_lag else QUICK_TIMERS))
+    has_proxy = bool(kinds) and seed % 8 == 1
+    has_long_cut = has_proxy and seed % 16 == 9
+    is_long = stretch > 1 or has_minute_of_lag or has_proxy
+    settings = evolve(settings, has_proxy=has_proxy, **(SLOW_TIMERS if is_long else QUICK_TIMERS))
     length_s = random.uniform(*LENGTH_S) * stretch
     faults = _faults(random, kinds, length_s, stretch) if kinds else []
     if has_minute_of_lag:
@@ -113,6 +125,12 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         length_s = max(length_s, lost_at_s + LOST_FOR_S)
     if seed % 4 == 3:
         requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
+    if has_proxy:
+        draw = stuck_writes if has_long_cut else stuck_restore
+        cut, stuck = draw(Random(f"proxy of {seed}"), length_s + 1.0)
+        faults.append(cut)
+        requests += stuck
+        length_s = cut.at_s + cut.for_s + 1.0
     faults.sort(key=lambda fault: fault.at_s)
     requests.sort(key=lambda request: request.at_s)
     return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
@@ -170,6 +188,23 @@ def _syncing_programs(random: Random, length_s: float, stretch: int) -> list[Req
         )
         for _ in range(SYNCING_PROGRAMS)
     ]
+
+
+def stuck_writes(random: Random, at_s: float) -> tuple[Fault, list[Request]]:
+    """Return a long cut of the proxy, programs that write just after it, and earlier ones that open their connections."""
+    requests = []
+    for host in range(HOSTS):
+        pick = (host + 0.5) / HOSTS
+        for kind in random.sample(STUCK_WRITES, 3):
+            requests.append(Request(at_s - 0.5, "put", "k0", pick, ttl_ms=TTLS_MS[0], amount=random.random()))
+            requests.append(Request(at_s + NEAR_FAULT_S, kind, "k0", pick, ttl_ms=TTLS_MS[0], amount=random.random()))
+    return Fault(at_s=at_s, kind="cut_proxy", pick=0.0, for_s=LONG_CUT_S, amount=0.0), requests
+
+
+def stuck_restore(random: Random, at_s: float) -> tuple[Fault, list[Request]]:
+    """Return a cut of the proxy, and the restore that it catches."""
+    cut = Fault(at_s=at_s, kind="cut_proxy_at_restore", pick=0.0, for_s=random.uniform(*SHORT_CUTS_S), amount=0.0)
+    return cut, [Request(at_s, "restore", "k0", random.random(), ttl_ms=TTLS_MS[0], amount=random.random())]
 
 
 def _requests(random: Random, settings: SimSettings, length_s: float, stretch: int) -> list[Request]:

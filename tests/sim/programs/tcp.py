@@ -2,6 +2,9 @@
 
 Both ends have a buffer of ``Tcp.buffer_bytes``. A process that is paused receives that much. The rest waits at the sender, whose
 producer is paused when its own buffer is full, too.
+
+A program that aborts a connection drops what it has not sent. Behind a proxy, those bytes still arrive when a cut ends, because the proxy
+closes its connection to the node without a reset.
 """
 
 from __future__ import annotations
@@ -58,6 +61,8 @@ class Tcp:
         """The ends that are open."""
         self.bytes_per_s: dict[str, float] = {}
         """For each machine behind a slow link: how fast each of its connections receives."""
+        self.on_write: Callable[[End, bytes], object] | None = None
+        """Is shown all bytes before they are sent."""
 
     def delay(self) -> float:
         """Return a random time that bytes travel, in seconds."""
@@ -134,6 +139,7 @@ class End:
         self._is_reading = True
         self._is_full = False
         """Whether the producer was paused."""
+        self._is_abandoned = False
         self._last_word: Exception | None = None
         """What the other end is told after all bytes."""
         tcp.ends[self] = None
@@ -239,6 +245,18 @@ class End:
         self._world.clock.call_in(0, self._lose, here)
         self._send()
 
+    @property
+    def _is_behind_proxy(self) -> bool:
+        return self._world.settings.has_proxy and self.host not in self._world.machines
+
+    def _abandon(self) -> None:
+        """Close this end, but keep sending. A node serves a half-closed connection, so it notices nothing before it responds."""
+        if not self.disconnecting:
+            self._world.counts["request abandoned behind a proxy"] += 1
+            self._is_abandoned = True
+            self.disconnecting = True
+            self._world.clock.call_in(0, self._lose, ConnectionAborted())
+
     # Receiving
 
     @property
@@ -247,7 +265,7 @@ class End:
 
     def _receive(self, data: bytes) -> None:
         self._unread_bytes -= len(data)
-        if self._last_word is None and self._protocol is not None:
+        if self._last_word is None and not self._is_abandoned and self._protocol is not None:
             self._protocol.dataReceived(data)
 
     # ITransport, IConsumer and IPushProducer
@@ -256,6 +274,8 @@ class End:
         if not data or self.disconnecting:
             return
         self._on_write(data)
+        if self._tcp.on_write is not None:
+            self._tcp.on_write(self, data)
         self._unsent += data
         self._send()
         if len(self._unsent) > self._tcp.buffer_bytes and self._producer is not None and not self._is_full:
@@ -271,7 +291,9 @@ class End:
             self._close(ConnectionDone(), ConnectionDone())
 
     def abortConnection(self) -> None:
-        if self.is_open and not self._is_aborted:
+        if self._unsent and self._is_behind_proxy:
+            self._abandon()
+        elif self.is_open and not self._is_aborted:
             self._unsent.clear()
             self._close(ConnectionAborted(), ConnectionLost())
 

@@ -13,7 +13,7 @@ from tests.sim.campaign import NODES, Campaign
 from tests.sim.faults import FAULTS
 from tests.sim.kept import load, to_json
 from tests.sim.plan import Fault, Plan, Request
-from tests.sim.programs.faults import PROGRAM_FAULTS
+from tests.sim.programs.faults import PROGRAM_FAULTS, PROXY_FAULTS
 from tests.sim.programs.fleet import PROGRAMS
 from tests.sim.programs.plan import LAG_S, QUICK_TIMERS, SLOW_TIMERS
 from tests.sim.run import run_plan
@@ -78,7 +78,7 @@ def test_seeds_draw_every_program_and_every_fault():
     plans = [CAMPAIGN.plan(seed) for seed in range(50)]
     assert {each.kind for plan in plans for each in plan.requests} == set(PROGRAMS)
     faults = [fault for plan in plans for fault in plan.faults]
-    assert {fault.kind for fault in faults} >= {*PROGRAM_FAULTS, "end_gracefully", "tight_disks"}
+    assert {fault.kind for fault in faults} >= {*PROGRAM_FAULTS, *PROXY_FAULTS, "end_gracefully", "tight_disks"}
     assert any(fault.kind == "lagging_follower" and fault.for_s == LAG_S for fault in faults)
     assert any(plan.settings.store_limits for plan in plans)
     assert any(plan.settings.has_balancer and not plan.settings.has_tokens for plan in plans)
@@ -129,6 +129,8 @@ def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
         calling.mirror_while_all_ports_are_closed,
         calling.read_pages_slowly,
         calling.pass_plans_to_other_undos,
+        calling.write_while_the_proxy_is_cut_off,
+        calling.restore_while_the_proxy_is_cut_off,
     ],
 )
 def test_the_promises_hold_in_a_rare_order_of_events(scenario):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from random import Random
+
 from tests.sim import kept
 from tests.sim.plan import Fault, Plan, Request
-from tests.sim.programs.plan import QUICK_TIMERS
+from tests.sim.programs.plan import QUICK_TIMERS, SLOW_TIMERS, stuck_restore, stuck_writes
 from tests.sim.run import run_plan
 from tests.sim.settings import SimSettings
 
@@ -46,6 +48,22 @@ def read_from_a_lagging_follower_with_consul() -> None:
     """Programs ask all nodes for a key that keeps changing, while one node gets no entries."""
     reads = [Request(0.2 + number / 20, "consul_cas", "k0", 0.0, amount=number) for number in range(12)]
     _run([Fault(at_s=0.1, kind="lagging_follower", pick=0.5, for_s=1.0, amount=0.1)], reads, 1.1)
+
+
+def _run_with_proxy(cut: Fault, requests: list[Request]) -> None:
+    settings = SimSettings(has_programs=True, all_operations=True, has_proxy=True, **SLOW_TIMERS)
+    _check(Plan(1, settings, (cut,), tuple(requests), cut.at_s + cut.for_s + 1.0))
+
+
+def write_while_the_proxy_is_cut_off() -> None:
+    """Writes succeed on another node. Their first attempts arrive more than a minute later."""
+    _run_with_proxy(*stuck_writes(Random(1), at_s=1.0))
+
+
+def restore_while_the_proxy_is_cut_off() -> None:
+    """A restore succeeds on another node. Its first attempt arrives some seconds later."""
+    for seed in range(4):
+        _run_with_proxy(*stuck_restore(Random(seed), at_s=1.0))
 
 
 def resume_a_mirror_after_a_forget() -> None:
