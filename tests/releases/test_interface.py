@@ -16,6 +16,8 @@ BUILDS_ERRORS = re.compile(
 )
 """0.2 renamed these two parameters. Only the client calls those constructors; docs/upgrading.md says so."""
 
+NEEDS = re.compile(r"(?P<function>.*) needs \((?P<names>.*)\)")
+
 
 def as_in_first_release():
     """Return the promises of the deprecated names, and of ``Client(reactor=…)``."""
@@ -29,14 +31,38 @@ def as_in_first_release():
     return found
 
 
+def required_arguments(promises):
+    """Return the names of the arguments without a default, by function."""
+    found = (NEEDS.fullmatch(line) for line in promises)
+    return {match["function"]: set(re.findall(r"\w+", match["names"])) for match in found if match}
+
+
+def broken(promises, today):
+    """Return the promises that no longer hold. A function may need fewer arguments than before."""
+    needed_today = required_arguments(today)
+
+    def needs_no_more(line):
+        return any(
+            function in needed_today and needed_today[function] <= names
+            for function, names in required_arguments([line]).items()
+        )
+
+    return sorted(line for line in promises - today if not needs_no_more(line))
+
+
+def test_an_argument_may_get_a_default_but_not_lose_it():
+    assert broken({"f needs (a, b)"}, {"f needs (a)"}) == []
+    assert broken({"f needs (a)", "g needs ()"}, {"f needs (a, b)"}) == ["f needs (a)", "g needs ()"]
+
+
 def test_names_parameters_flags_exit_codes_and_settings_of_the_first_release_stay():
-    missing = promised("0.1", "declared.txt") - as_in_first_release()
+    missing = broken(promised("0.1", "declared.txt"), as_in_first_release())
     assert sorted(line for line in missing if not BUILDS_ERRORS.match(line)) == []
 
 
 @pytest.mark.parametrize("release", list(RELEASES)[1:])
 def test_names_parameters_flags_exit_codes_and_settings_stay(release):
-    assert sorted(promised(release, "declared.txt") - declared()) == []
+    assert broken(promised(release, "declared.txt"), declared()) == []
 
 
 def test_every_class_that_a_client_returns_is_exported():
