@@ -17,12 +17,12 @@ __version__ = "0.10.0"
 if TYPE_CHECKING:
     from minicloud.client import AsyncClient as AsyncClient
     from minicloud.client import Client as Client
+else:  # Type checkers would accept any name, even a misspelt one.
 
+    def __getattr__(name: str) -> Any:
+        """Import the clients when they are first used: a node does not need them."""
+        if name in ("AsyncClient", "Client"):
+            import minicloud.client
 
-def __getattr__(name: str) -> Any:
-    """Import the clients when they are first used: a node does not need them."""
-    if name in ("AsyncClient", "Client"):
-        import minicloud.client
-
-        return getattr(minicloud.client, name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+            return getattr(minicloud.client, name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

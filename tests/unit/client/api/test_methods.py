@@ -2,6 +2,7 @@
 
 import inspect
 import pydoc
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -28,6 +29,13 @@ def test_help_shows_the_real_arguments(kind):
     assert "*arg" not in shown and "**" not in shown
     assert inspect.signature(kind).parameters == inspect.signature(kind.from_env).parameters
     assert "servers" in inspect.signature(kind).parameters
+
+
+def test_a_mock_of_the_blocking_client_has_no_coroutines():
+    mock = Mock(spec=Client)
+    for name, method in methods(Client).items():
+        assert not isinstance(getattr(mock, name), AsyncMock), name
+        assert not inspect.iscoroutinefunction(inspect.unwrap(method)), name  # What Mock asks since Python 3.13.
 
 
 @pytest.mark.parametrize("kind", CLIENTS)
