@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 
 from tests.shipped.guides.answering import answering
-from tests.shipped.guides.output import matches, plain
+from tests.shipped.guides.example_runner import ExampleRunner
+from tests.shipped.guides.output import plain
 from tests.support import document
 from tests.support.cluster import NAMES, Cluster, wait_for
 from tests.support.document import Example
@@ -64,13 +65,13 @@ def files_with(value: str, *folders: Path) -> list[Path]:
     return found
 
 
-class Administrator:
+class Administrator(ExampleRunner):
     """The administrator at a terminal. Each machine of the service is a folder."""
 
     def __init__(self, terminal: Terminal) -> None:
+        super().__init__(document.examples(GUIDE))
         self.terminal = terminal
         self.folder = terminal.folder
-        self.unread = document.examples(GUIDE)
         terminal.paste('export MINICLOUD_CLIENT="$PWD/prod/client"')
 
     def run(self, commands: str) -> str:
@@ -78,19 +79,6 @@ class Administrator:
         output = self.terminal.paste(f"(set -e\n{commands.strip()}\n)")
         assert self.terminal.status == 0, f"{commands}\n{output}"
         return plain(output)
-
-    def read(self, words: str) -> Example:
-        """Return the first example with these words that has not been followed yet."""
-        example = next(each for each in self.unread if words in each.block.text)
-        self.unread.remove(example)
-        return example
-
-    def follow(self, words: str, typed: str = "") -> str:
-        """Run an example while the reader types a line, and compare its output."""
-        example = self.read(words)
-        output = self.run(answering(typed, example.block.text) if typed else example.block.text)
-        assert example.output is None or matches(example.output.text, output), f"{example.place}:\n{output}"
-        return output
 
     def follow_production(self, words: str) -> str:
         """Run an example of the production guide, with this test's folders in place of the system's."""

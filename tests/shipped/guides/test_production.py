@@ -18,10 +18,10 @@ import yaml
 from tests.releases.sources import RELEASES, NoHistory, unpack
 from tests.shipped.guides.answering import answering
 from tests.shipped.guides.applications import KEYS, Applications
+from tests.shipped.guides.example_runner import ExampleRunner
 from tests.shipped.guides.nginx import CONFIGS, program, whole_config
-from tests.shipped.guides.output import matches, plain
+from tests.shipped.guides.output import plain
 from tests.support import document
-from tests.support.document import Example
 from tests.support.terminal import Terminal, in_namespaces, terminal_in
 
 GUIDE = "docs/production.md"
@@ -43,13 +43,13 @@ _COPY = re.compile(r"^(?P<folder>\S+/node\d): copy (?P<files>.+?) to (?P<host>[\
 """A line in which ``init`` says what to copy."""
 
 
-class ProductionOperator:
+class ProductionOperator(ExampleRunner):
     """Does what the guide and ``init`` say. A machine is a folder that is named after its address."""
 
     def __init__(self, terminal: Terminal) -> None:
+        super().__init__([each for each in document.examples(GUIDE) if not each.block.mark.startswith("systemd")])
         self.terminal = terminal
         self.applications = Applications(terminal, self.run)
-        self.unread = [each for each in document.examples(GUIDE) if not each.block.mark.startswith("systemd")]
         self.run("for n in 1 2 3 4 7 8; do ip address add 10.0.0.$n/32 dev lo; done")
 
     def run(self, commands: str) -> str:
@@ -57,19 +57,6 @@ class ProductionOperator:
         output = self.terminal.paste(" &&\n".join(commands.strip().splitlines()))
         assert self.terminal.status == 0, f"{commands}\n{output}"
         return plain(output)
-
-    def read(self, words: str) -> Example:
-        """Return the first example with these words that has not been read yet."""
-        example = next(each for each in self.unread if words in each.block.text)
-        self.unread.remove(example)
-        return example
-
-    def follow(self, words: str, typed: str = "") -> str:
-        """Run an example, answer its question with ``typed``, and compare its output."""
-        example = self.read(words)
-        output = self.run(answering(typed, example.block.text) if typed else example.block.text)
-        assert example.output is None or matches(example.output.text, output), f"{example.place}:\n{output}"
-        return output
 
     def copy_as_told(self, printed: str) -> None:
         for told in _COPY.finditer(printed):

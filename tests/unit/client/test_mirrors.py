@@ -11,7 +11,7 @@ from minicloud.client import InvalidResponse, Unauthorized, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
 from minicloud.client.streams.mirror_feed import QUIET_S
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
-from tests.support.scripted_servers import document, problem, raw, silence
+from tests.support.scripted_servers import document, problem, raw, silence, synced
 
 A = "a:9001"
 
@@ -19,10 +19,6 @@ A = "a:9001"
 def put(key, revision, event_id="", **more):
     data = json.dumps({"key": f"app/{key}", "value": str(revision), "revision": revision} | more)
     return (f"id: {event_id}\n" * bool(event_id) + f"event: put\ndata: {data}\n\n").encode()
-
-
-def synced(revision):
-    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
 
 
 def heartbeat(event_id):

@@ -10,6 +10,8 @@ from tests.sim.stage import Traffic, elect, isolate, rejoin, settle
 from tests.support.memory_http import HEAD_END, encode_request
 from tests.unit.web.backups import NDJSON, download, restore
 
+pytestmark = pytest.mark.forwarding
+
 LOST_S = MIN_LOST_AFTER_S + CHECK_INTERVAL_S + 0.1
 """By then, a node without a leader has closed its silent connections."""
 
@@ -23,11 +25,6 @@ ARRIVED = {
 
 each_cut = pytest.mark.parametrize("arrived", ARRIVED)
 each_node = pytest.mark.parametrize("role", ["leader", "follower"])
-
-
-@pytest.fixture
-def world(make_world):
-    return make_world(forward_writes=True)
 
 
 class StuckRequest:
