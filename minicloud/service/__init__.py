@@ -9,6 +9,6 @@
 - ``open_files`` and ``memory_limit`` find the limits of the process.
 - ``resources`` measures the use of memory and disk space, and ``reactor_lag`` measures stalls.
 - ``event_loop`` makes each iteration of the reactor cheaper.
-- ``logs`` formats the log, and ``log_sinks`` writes it.
+- ``logs`` formats the log, and ``log_sinks`` rotates its file.
 - ``health`` is the health check for containers.
 """

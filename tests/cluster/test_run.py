@@ -7,7 +7,9 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
+from select import select
 
 import pytest
 
@@ -205,3 +207,27 @@ def test_programs_outlast_an_outage_and_start_in_one(tmp_path: Path) -> None:
                 for service in (early, late):
                     service.wait_for_start(HOST="db3")
                 assert (len(early.starts()), len(late.starts())) == (3, 2)
+
+
+@posix
+def test_settings_are_followed_although_nobody_reads_stderr(kv: Client, server: str) -> None:
+    unread, stderr = os.pipe()
+    os.set_blocking(stderr, False)
+    with suppress(BlockingIOError):
+        while True:
+            os.write(stderr, b"x")
+    os.set_blocking(stderr, True)
+    program = python("print(os.environ['HOST'], flush=True); time.sleep(120)")
+    command = [*PYTHON_M_CLOUDCTL, "-s", server, "run", "shop/", "--rollback", "100ms", "--", *program]
+    with subprocess.Popen(command, env=environment(), stdout=subprocess.PIPE, stderr=stderr, bufsize=0) as process:
+        try:
+            for host, following in (("db1", "db2"), ("db2", "db3"), ("db3", "db3")):
+                assert select([process.stdout], [], [], START_LIMIT_S)[0], f"no process has got {host}"
+                assert process.stdout.readline().decode() == f"{host}\n"
+                kv.put("shop/host", following)
+            process.terminate()
+            process.wait(START_LIMIT_S)
+        finally:
+            process.kill()
+            os.close(unread)
+            os.close(stderr)

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
+from minicloud.common import background_writer
 from minicloud.config import load_settings
-from minicloud.service import log_sinks
 from minicloud.service.command import take_over_logging
 from tests.support.processes import START_LIMIT_S, TOP, environment
 
@@ -18,7 +18,7 @@ LONG = "x" * 1_000_000
 
 
 def test_lines_wait_for_a_blocked_reader_and_those_beyond_the_limit_are_counted(monkeypatch):
-    monkeypatch.setattr(log_sinks, "MAX_WAITING_LINES", 3)
+    monkeypatch.setattr(background_writer, "MAX_WAITING_LINES", 3)
     monkeypatch.setattr("minicloud.service.command.reopen_on_signals", lambda *_: None)
     settings = load_settings(TOP / "configs" / "node1.yaml", {"MINICLOUD_LOG_FORMAT": "json"})
     reading, writing = os.pipe()
@@ -37,8 +37,8 @@ def test_lines_wait_for_a_blocked_reader_and_those_beyond_the_limit_are_counted(
 @pytest.mark.thorough
 def test_a_process_ends_although_its_log_is_blocked():
     script = (
-        "import sys; from minicloud.service import log_sinks; log_sinks.EXIT_WAIT_S = 0.1\n"
-        f"log_sinks.never_blocking(sys.stdout, str).write('x' * {len(LONG)})"
+        "import sys; from minicloud.common import background_writer; background_writer.EXIT_WAIT_S = 0.1\n"
+        f"background_writer.never_blocking(sys.stdout, str).write('x' * {len(LONG)})"
     )
     with subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, env=environment()) as process:
         assert process.wait(START_LIMIT_S) == 0
@@ -47,4 +47,4 @@ def test_a_process_ends_although_its_log_is_blocked():
 def test_a_file_is_written_directly(tmp_path):
     with open(tmp_path / "log", "w") as file:
         for stream in (file, io.StringIO()):
-            assert log_sinks.never_blocking(stream, str) is stream
+            assert background_writer.never_blocking(stream, str) is stream

@@ -1,5 +1,6 @@
 """When ``run --restart`` restarts its program, and what it says. The cluster and the time are simulated."""
 
+import errno
 import sys
 from collections.abc import Callable
 
@@ -9,7 +10,8 @@ from twisted.internet.defer import Deferred
 
 from minicloud.cli.processes.supervision import JobEnd
 from minicloud.cli.reactor_thread import now, sleep, until
-from minicloud.cli.settings import restarting
+from minicloud.cli.settings import cache, restarting
+from minicloud.cli.settings.cache import SettingsCache
 from minicloud.client import TwistedClient
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER, Cloudctl, Result
@@ -149,3 +151,26 @@ def test_a_refused_token_is_a_warning(scene: RestartScene) -> None:
     done = scene.run(5)
     assert (done.status, scene.hosts) == (OWN_STATUS, ["db0"])
     assert done.err == f"{GOES_ON}the settings cannot be read: The token is revoked.\n"
+
+
+@pytest.mark.parametrize("space_returns_at_s", [10, 19.9])
+def test_a_failed_write_of_the_cache_is_repeated(
+    scene: RestartScene, tmp_path, monkeypatch: pytest.MonkeyPatch, space_returns_at_s: float
+) -> None:
+    def full_disk(file: str) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    def cached_host() -> bytes:
+        return SettingsCache(str(file), [SERVER], ["shop/"]).state.values["shop/"]["shop/host"]
+
+    file = tmp_path / "cache"
+    later = scene.network.clock.callLater
+    later(2, monkeypatch.setattr, cache, "open_output", full_disk)
+    scene.at(3, scene.kv.put, "shop/host", "db1")
+    later(space_returns_at_s, monkeypatch.setattr, cache, "open_output", cache.open_output)
+    while_running = []
+    later(15, lambda: while_running.append(cached_host()))
+    done = scene.run(20, "--cache", str(file))
+    assert while_running == [b"db1" if space_returns_at_s < 15 else b"db0"]
+    assert cached_host() == b"db1"
+    assert (done.err.count("is not up to date"), done.err.count("is up to date again")) == (1, 1)
