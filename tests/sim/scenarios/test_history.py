@@ -5,11 +5,22 @@ from functools import partial
 
 import pytest
 
-from minicloud.kv.commands import Delete, Edit, Forget, Guard, Put, Rewrite, SetRule
+from minicloud.kv.commands import (
+    Delete,
+    Edit,
+    Forget,
+    Get,
+    Guard,
+    IdempotentRequest,
+    Put,
+    Rewrite,
+    SetRule,
+    Transaction,
+)
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import log_retention, snapshots
+from minicloud.node import expiry, log_retention, snapshots
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
 from minicloud.node.settings import HISTORY_SHARE
 from minicloud.raft.messages import AppendEntries, InstallSnapshot
@@ -183,6 +194,32 @@ def test_idle_nodes_clear_their_disks_of_what_was_forgotten(voters, snapshot_ent
     for process in world.up:
         assert [(each.name, each.by) for each in process.node.store.history.forgettings] == [("k", "(admin)")]
         assert values(process) == [b"new"]
+
+
+@pytest.mark.parametrize("event", ["none", "restart", "new leader", "crash at the expiry", "next in the series"])
+def test_the_disks_are_cleared_again_once_a_transaction_that_has_read_the_value_is_forgotten(monkeypatch, event):
+    monkeypatch.setattr(expiry, "OUTCOME_S", 4.0)
+    world = cluster(snapshot_entries=None)
+    series = f"minicloud:{'0' * 32}:"
+    propose(world, Put("k", SECRET))
+    propose(world, IdempotentRequest(f"{series}{1:024}", b"1", Transaction(then=(Get("k"), Put("reads", b"1")))))
+    propose(world, Put("k", b"new"))
+    propose(world, Forget("k"))
+    world.run(2.0)
+    assert all(process.raft.snapshot and has_secret(process) for process in world.up)
+    if event == "restart":
+        world.restart("n2")
+    elif event == "new leader":
+        elect(world, "n2")
+    elif event == "next in the series":
+        propose(world, IdempotentRequest(f"{series}{2:024}", b"2", Put("reads", b"2")))
+    elif event == "crash at the expiry":
+        world.until(lambda: not world.process("n2").node.store.outcomes, 10.0, "the outcome expires")
+        assert has_secret(world.process("n2"))
+        world.restart("n2")
+    world.until(lambda: not any(process.node.store.outcomes for process in world.up), 10.0, "the outcomes expire")
+    world.run(2.0)
+    assert not any(map(has_secret, world.up))
 
 
 def test_a_deposed_leader_clears_entries_that_were_never_committed():
