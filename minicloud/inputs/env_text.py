@@ -34,6 +34,12 @@ not match the backslash at the end of a Windows path.
 _SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|.*[ \t]#)[ \t]*+(?:[^\\]*[^\\ \t])?)?")
 """Matches a line that means the same in a ``.env`` file and in a ``.properties`` file."""
 
+_DRIVE = re.compile(r"""[A-Za-z]:\\(?![\\"]|\$.*(?:'|\\\\))""", re.DOTALL)
+"""Matches a path such as ``C:\\temp`` whose backslashes are not doubled. It does not match what an
+export writes for a value that begins with ``C:"`` or ``C:$``. An export uses double quotes only if
+the value has a single quote or a backslash.
+"""
+
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
 
@@ -112,7 +118,7 @@ def reject_other_meaning_as_properties(text: str) -> None:
 
 
 def _unescape(text: str, line: int) -> str:
-    is_windows_path = re.match(r"[A-Za-z]:\\[^\\]", text) or WINDOWS_PATH.match(text)
+    is_windows_path = _DRIVE.match(text) or WINDOWS_PATH.match(text)
     if is_windows_path or any(each not in _ESCAPES for each in re.findall(r"\\([\s\S])", text)):
         raise BadInput("in double quotes, a backslash begins an escape; put the value in single quotes", line)
     return re.sub(r"\\(.)", lambda escape: _ESCAPES[escape[1]], text)

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 from io import BytesIO, StringIO
+from itertools import product
 from pathlib import Path
 from random import Random
 
@@ -219,3 +220,10 @@ def test_an_export_can_expand_lists(network: Network, cloudctl: Cloudctl) -> Non
     done = cloudctl(*as_variables)
     assert (done.status, done.out) == (1, b"")
     assert "'app/Rules': a shell cannot read the name Rules__0__log-level" in done.err
+
+
+@pytest.mark.parametrize("start", ["C:", "d:", ".", "..", "\\a", "\\\\a"])
+def test_an_env_file_holds_values_that_begin_like_a_windows_path(start: str) -> None:
+    for rest in product(["", "\\", '"', "'", "$", "temp", "\n"], repeat=3):
+        values = {"A": (start + "".join(rest)).encode()}
+        assert as_apply_reads(dump("env", settings(values))) == values

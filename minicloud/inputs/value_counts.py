@@ -1,0 +1,100 @@
+"""Tells whether a text has too many values, without parsing it.
+
+A parsed value takes about a hundred times as much memory as its text, so a file of 40 MB can fill
+gigabytes. Each function here stops counting at its limit. It may count too few values, but not too
+many, and it leaves syntax errors to the parser.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import Any
+
+import yaml
+
+_MAX_YAML_DEPTH = 1000
+"""Counting stops at this depth, because libyaml gets slow there. The parser refuses such a text."""
+
+# Each pattern captures the characters that announce a value. It also matches strings and comments,
+# so that the characters inside them are skipped.
+_STRING = r'"(?:[^"\\\n]++|\\.)*+"?'
+_JSON_VALUE = re.compile(rf"{_STRING}|//.*|/\*(?s:.*?)(?:\*/|\Z)|([,\[{{])(?!\s*+[\]}}])")
+
+_TOML_NAME = rf"(?:[\w-]++|{_STRING}|'[^'\n]*+')"
+_TOML_VALUE = re.compile(
+    "|".join(
+        (
+            r'"""(?:[^"\\]++|\\[\s\S]|"(?!""))*+"{0,5}',
+            r"'{3}(?:[^']++|'(?!''))*+'{0,5}",
+            _STRING,
+            r"'[^'\n]*+'?",
+            r"#.*",
+            # A comma before ``name =`` does not count, because the equals sign does.
+            rf"(=|\[(?!\s*+\]|\[[\w\"'])|,(?!\s*+(?:\]|{_TOML_NAME}(?: *+\. *+{_TOML_NAME})*+ *+=)))",
+        )
+    )
+)
+
+_ENV_VALUE = re.compile(
+    r"""^[ \t]*+(?:export[ \t]++)?[\w./-]++[ \t]*+(=)[ \t]*+(?:'[^']*+'|"(?:[^"\\]++|\\[\s\S])*+")?""", re.MULTILINE
+)
+
+
+def json_exceeds(text: str, limit: int) -> bool:
+    """Return whether JSON has more than ``limit`` values. Lists and objects count, too."""
+    return _exceeds(text, limit, _JSON_VALUE, ",[{")
+
+
+def toml_exceeds(text: str, limit: int) -> bool:
+    """Return whether TOML has more than ``limit`` values."""
+    return _exceeds(text, limit, _TOML_VALUE, ",[=")
+
+
+def env_exceeds(text: str, limit: int) -> bool:
+    """Return whether a ``.env`` file has more than ``limit`` assignments."""
+    return _exceeds(text, limit, _ENV_VALUE, "=")
+
+
+def _exceeds(text: str, limit: int, pattern: re.Pattern[str], characters: str) -> bool:
+    if sum(map(text.count, characters)) <= limit:
+        return False
+    return _is_longer((found for found in pattern.finditer(text) if found.lastindex), limit)
+
+
+def yaml_exceeds(text: str, limit: int, loader: Any) -> bool:
+    """Return whether YAML has more than ``limit`` values.
+
+    libyaml does the counting, because it is many times faster than ``loader``. But libyaml may be
+    missing, and it refuses some texts that ``loader`` accepts.
+    """
+    if len(text) <= limit:
+        return False
+    for each in (getattr(yaml, "CSafeLoader", loader), loader):
+        with suppress(yaml.YAMLError, ValueError, OverflowError):
+            return _is_longer(_yaml_values(text, each), limit)
+    return False
+
+
+def _yaml_values(text: str, loader: Any) -> Iterator[yaml.Event]:
+    """Yield an event for each value, but not for the names in a mapping."""
+    expected = ["item"]
+    """What comes next in each open list or mapping."""
+    following = {"item": "item", "name": "value", "value": "name"}
+    for event in yaml.parse(text, loader):
+        if isinstance(event, yaml.CollectionEndEvent):
+            expected.pop()
+        elif isinstance(event, yaml.NodeEvent):
+            if expected[-1] != "name":
+                yield event
+            expected[-1] = following[expected[-1]]
+            if isinstance(event, yaml.CollectionStartEvent):
+                expected.append("name" if isinstance(event, yaml.MappingStartEvent) else "item")
+                if len(expected) > _MAX_YAML_DEPTH:
+                    return
+
+
+def _is_longer(items: Iterator[object], limit: int) -> bool:
+    return next(islice(items, limit, None), None) is not None
