@@ -57,7 +57,7 @@ class Exchange:
 
 
 @frozen
-class Reply:
+class RawResponse:
     """A response as it came, for later requests that build on it."""
 
     status: int
@@ -133,30 +133,30 @@ class Transcript:
         yield
         self._is_recording = True
 
-    def get(self, path: str, **headers: str) -> Reply:
+    def get(self, path: str, **headers: str) -> RawResponse:
         return self.ask("GET", path, **headers)
 
-    def put(self, path: str, body: object = b"", **headers: str) -> Reply:
+    def put(self, path: str, body: object = b"", **headers: str) -> RawResponse:
         return self.ask("PUT", path, body, **headers)
 
-    def delete(self, path: str, **headers: str) -> Reply:
+    def delete(self, path: str, **headers: str) -> RawResponse:
         return self.ask("DELETE", path, **headers)
 
-    def txn(self, *operations: object) -> Reply:
+    def txn(self, *operations: object) -> RawResponse:
         return self.put("txn", operations)
 
     def session(self, **fields: object) -> str:
         """Create a session, and return its id."""
         return self.put("session/create", fields).json()["ID"]
 
-    def ask(self, method: str, path: str, body: object = b"", **headers: str) -> Reply:
+    def ask(self, method: str, path: str, body: object = b"", **headers: str) -> RawResponse:
         """Send a request with the token. A body that is not bytes is sent as JSON. An empty header is left out."""
         with self._sent(method, path, body, headers) as replies:
             pass
         return replies[0]
 
     @contextlib.contextmanager
-    def blocked(self, path: str) -> Iterator[list[Reply]]:
+    def blocked(self, path: str) -> Iterator[list[RawResponse]]:
         """Send a blocking read before the block, and receive its response afterwards, into the list."""
         with self._sent("GET", path, b"", {}) as replies:
             time.sleep(TIME_TO_BLOCK_S)
@@ -167,11 +167,11 @@ class Transcript:
         self.exchanges.append(Exchange(question, Answer(0, {}, answer, waited=False), self._difference))
 
     @contextlib.contextmanager
-    def _sent(self, method: str, path: str, body: object, headers: dict[str, str]) -> Iterator[list[Reply]]:
+    def _sent(self, method: str, path: str, body: object, headers: dict[str, str]) -> Iterator[list[RawResponse]]:
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         own = {name.replace("_", "-"): value for name, value in headers.items()}
         sent = {name: value for name, value in ({"X-Consul-Token": TOKEN} | own).items() if value}
-        replies: list[Reply] = []
+        replies: list[RawResponse] = []
         began = time.monotonic()
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # A server need not read what it refuses.
@@ -179,7 +179,7 @@ class Transcript:
             yield replies
             response = connection.getresponse()
             named = {name.lower(): value for name, value in response.getheaders()}
-            replies.append(Reply(response.status, named, read_body(response)))
+            replies.append(RawResponse(response.status, named, read_body(response)))
         if self._is_recording:
             wait = re.search(r"\bwait=([^&]+)", path)
             waited = time.monotonic() - began >= ((wait and parse_seconds(wait[1])) or TIMEOUT_S)
@@ -188,7 +188,7 @@ class Transcript:
             answer = self._answer(path, replies[0], waited)
             self.exchanges.append(Exchange(self._text(" ".join(request.split())), answer, self._difference))
 
-    def _answer(self, path: str, reply: Reply, waited: bool) -> Answer:
+    def _answer(self, path: str, reply: RawResponse, waited: bool) -> Answer:
         headers = {name: value for name, value in reply.headers.items() if name not in TRANSPORT_HEADERS}
         is_json = headers.get("content-type") == "application/json" and reply.body
         body = self._document(reply.json() if is_json else reply.body.decode(errors="backslashreplace"))

@@ -28,7 +28,7 @@ QUEUED = {"status": 409, "code": "lock_taken", "queued": True}
 
 
 @define
-class FakeNode:
+class AcceptingNode:
     """Accepts every request, until ``refusal`` is set."""
 
     refusal: dict | None = None
@@ -61,7 +61,7 @@ class FakeNode:
 
 @pytest.fixture
 def node():
-    return FakeNode()
+    return AcceptingNode()
 
 
 @pytest.fixture(params=[Client, AsyncClient, TwistedClient])
