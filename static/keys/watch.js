@@ -16,6 +16,8 @@ const MAX_CHARACTERS = 2_000_000;
 let position;
 /** Whether the last stream failed. If so, we reload the keys after reconnecting: reads may have failed too. */
 let hasFailed = false;
+/** Whether the node has ended a stream for lack of a leader. Its next streams count as working only after a heartbeat or a change. */
+let lacksLeader = false;
 /** The latest stream's AbortController, or null while the Keys view is hidden. */
 let stream = null;
 /** The timer that closes a silent stream or opens the next one. */
@@ -80,18 +82,18 @@ async function readStream(own) {
   endIfSilent();
   const path = scope() ? `watch?${new URLSearchParams({ prefix: scope() })}` : "watch";
   const response = await request(path, { headers: position === null ? {} : { "Last-Event-ID": position }, signal: own.signal });
-  if (hasFailed) handlers.onGap();
-  hasFailed = false;
+  reloadAfterFailure();
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let [rest, second, received] = ["", 0, 0];
   for (;;) {
     const { done, value } = await reader.read().catch(() => ({ done: true }));
     if (done) return;
     endIfSilent();
-    handlers.onFollowing(true);
     const blocks = (rest + value).split("\n\n");
     rest = blocks.pop();
     blocks.forEach(onBlock);
+    reloadAfterFailure();
+    handlers.onFollowing(!lacksLeader);
     const now = Math.floor(performance.now() / 1000);
     [second, received] = [now, (now === second ? received : 0) + value.length];
     if (received <= MAX_CHARACTERS) continue;
@@ -100,7 +102,15 @@ async function readStream(own) {
   }
 }
 
+function reloadAfterFailure() {
+  if (!hasFailed || lacksLeader) return;
+  hasFailed = false;
+  handlers.onGap();
+}
+
 function onBlock(block) {
+  if (/^: (no_leader|suspended)/m.test(block)) lacksLeader = true;
+  else if (/^(: heartbeat|data:)/m.test(block)) lacksLeader = false;
   const { event, id, data } = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s, 2)));
   position = id ?? position;
   if (data === undefined) return; // A heartbeat.

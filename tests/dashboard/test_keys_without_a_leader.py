@@ -1,6 +1,8 @@
 """The Keys view while the cluster has no leader."""
 
 import pytest_twisted
+from twisted.internet import reactor
+from twisted.internet.task import deferLater
 
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
@@ -48,3 +50,33 @@ async def test_the_message_about_a_write_stays_when_the_leader_changes(browser: 
         nodes.put("k", text.encode(), 20)
         await keys.page.until(f"document.getElementById('value-text').textContent === '{text}'")
         assert await keys.page.text("value-message") == written
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_page_stops_following_while_its_node_has_lost_the_leader(browser: Browser, nodes: FakeNodes) -> None:
+    def count_requests(path: str) -> int:
+        return sum(path in url for url in keys.page.requests.values())
+
+    nodes.put("a", b"one")
+    keys = await KeysPage.open_key(browser, nodes, "a")
+    await keys.page.until(FOLLOWING)
+    node = nodes.cluster.nodes["node1"]
+    node.begin_read = lambda timeout_s, on_readable: None  # No heartbeat is confirmed.
+    node.has_lost_leader = True
+    node.hears_leader = False
+    for callback in node.on_leader_lost:
+        callback()
+    await keys.page.until(f"!({FOLLOWING})")
+    reads = count_requests("/kv")
+    watches = count_requests("/watch")
+    for _ in range(400):
+        if count_requests("/watch") >= watches + 2:
+            break
+        await deferLater(reactor, 0.05)
+        assert not await keys.page.evaluate(FOLLOWING)
+    assert count_requests("/watch") >= watches + 2
+    assert count_requests("/kv") == reads, "a stream that soon ends causes no reload"
+    nodes.put("a", b"two")
+    del node.begin_read
+    node.has_lost_leader = False
+    await keys.page.until(f"{FOLLOWING} && document.getElementById('value-text').textContent === 'two'")
