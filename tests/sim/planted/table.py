@@ -249,6 +249,8 @@ RARE: dict[str, Callable[[], None]] = {
     "client_stays_with_a_silent_server": calling.read_while_a_node_hangs,
     "holder_outstays_its_ttl": calling.hold_leases_while_cut_off,
     "mirror_stuck_after_forget": calling.resume_a_mirror_after_a_forget,
+    "cut_off_node_keeps_watches": calling.wait_on_nodes_that_are_cut_off,
+    "cut_off_node_keeps_lock_waits": calling.wait_on_nodes_that_are_cut_off,
     "consul_reads_are_stale": calling.read_from_a_lagging_follower_with_consul,
     "plan_fits_any_undo": calling.pass_plans_to_other_undos,
     "age_slides_between_pages": calling.read_pages_slowly,

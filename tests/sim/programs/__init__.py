@@ -21,6 +21,7 @@
 ``together``        a program whose writes a follower forwards in a batch
 ``patient``         a program without a timeout of its own
 ``forwarding``      checks that no forwarded request waits for a former leader
+``leaderless``      checks that a node that has lost its leader lets its clients go
 ``faults``          the faults that only these runs have
 ``hosts``           the machines of the programs
 ``servers``         the HTTP ports of the nodes

@@ -127,6 +127,7 @@ def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
         calling.read_while_a_node_hangs,
         calling.read_from_a_lagging_follower_with_consul,
         calling.mirror_while_all_ports_are_closed,
+        calling.wait_on_nodes_that_are_cut_off,
         calling.read_pages_slowly,
         calling.pass_plans_to_other_undos,
         calling.write_while_the_proxy_is_cut_off,

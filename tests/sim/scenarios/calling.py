@@ -80,6 +80,14 @@ def mirror_while_all_ports_are_closed() -> None:
     )
 
 
+def wait_on_nodes_that_are_cut_off() -> None:
+    """All nodes are cut off from each other, while programs watch keys and wait for locks on them."""
+    mirrors = [Request(0.1, "mirror", "k0", pick) for pick in HOST_PICKS]
+    waits = [Request(0.1, "wait_patiently", "k0", 0.0, amount=number) for number in range(4)]
+    cuts = [Fault(at_s=0.6, kind="isolate", pick=pick, for_s=6.0, amount=0.5) for pick in (0.5005, 0.5015)]
+    _run(cuts, mirrors + waits, 6.6)
+
+
 def read_pages_slowly() -> None:
     """Programs list a burst of changes by their age. The changes are older than that by the second page."""
     puts = [Request(0.1, "put", f"k{number % 3}", 0.0, ttl_ms=400, amount=number) for number in range(6)]
