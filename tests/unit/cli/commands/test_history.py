@@ -12,6 +12,8 @@ from minicloud.cli.command import cli
 from minicloud.client.arguments import moment_text
 from tests.unit.cli.real_routes import simulated_cluster, token_file, versions
 
+pytestmark = pytest.mark.usefixtures("world")
+
 
 def test_each_way_to_write_takes_a_note(cloudctl, tmp_path):
     (tmp_path / "txn.json").write_text('{"then": [{"put": {"key": "t", "value": "1"}}]}')
