@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
-from threading import Thread
 from typing import TypeAlias
+
+from minicloud.client.forks import start_thread
 
 Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], None]
 """A function that starts the lookup of a host name. It later calls its second argument with the
@@ -28,4 +29,4 @@ def resolve_in_thread(name: str, done: Callable[[list[str] | OSError], None]) ->
         else:  # A link-local IPv6 address needs its zone.
             done([f"{each[0]}%{each[3]}" if len(each) == 4 and each[3] else str(each[0]) for *_, each in found])
 
-    Thread(target=resolve, name="minicloud lookup", daemon=True).start()
+    start_thread(resolve, "minicloud lookup")
