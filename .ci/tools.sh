@@ -109,12 +109,12 @@ need_programs() {
   need_unpacked promtool=prometheus prometheus-node-exporter nginx
 }
 
-# ESLint and tsc. Debian's Node.js is too old for them, so conda-forge's comes first on the PATH.
+# ESLint, tsc and pyright. Debian's Node.js is too old for them, so conda-forge's comes first on the PATH.
 need_script_linters() {
   need_debian git
   need_conda nodejs nodejs=24.16.0
   PATH="$WORK/nodejs/bin:$PATH"
-  npm ci --prefix .ci/javascript || fail "could not install ESLint and tsc"
+  npm ci --prefix .ci/javascript || fail "could not install ESLint, tsc and pyright"
 }
 
 need_browser() {
