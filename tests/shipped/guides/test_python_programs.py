@@ -1,13 +1,14 @@
 """The programs of the client's guide that run until they are stopped, each as several processes, with real nodes."""
 
 import os
+import re
 import shlex
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TextIO
@@ -19,8 +20,8 @@ from minicloud import Client
 from minicloud.client import Unavailable
 from tests.support.certificates import Authority
 from tests.support.cloudctl_cluster import CloudctlCluster
-from tests.support.cluster import TIMEOUT_S, cluster_in, nodes_in, wait_for
-from tests.support.document import examples
+from tests.support.cluster import NAMES, TIMEOUT_S, cluster_in, nodes_in, wait_for
+from tests.support.document import examples, read
 from tests.support.ports import free_ports
 from tests.support.processes import environment
 
@@ -31,6 +32,8 @@ PROGRAMS = {
     if found.block.language == "python"
 }
 """The Python programs of the guides, by their mark, such as ``cron-job``, or their place."""
+
+(CHANGE_GREETING,) = re.findall(r"After `(kv.*?)` in any program", read("docs/python.md"))
 
 
 @pytest.fixture
@@ -59,6 +62,12 @@ def running(cluster: CloudctlCluster, program: str, count: int) -> Iterator[Text
             for process in processes:
                 process.kill()
                 process.wait()
+
+
+def server_command(mark: str, port: int) -> list[str]:
+    """Return the guide's command that starts a web server."""
+    (command,) = (found.block.text for found in examples("docs/python.md") if found.block.mark == mark)
+    return [sys.executable, "-m", *shlex.split(command.replace("8000", str(port)))]
 
 
 def lines(printed: TextIO, count: int) -> list[str]:
@@ -99,14 +108,15 @@ def test_each_worker_of_the_web_service_follows_its_settings(
     (port,) = free_ports(1)
     url = f"http://127.0.0.1:{port}/"
     (tmp_path / "service.py").write_text(cluster.with_ports(PROGRAMS["web-service"]))
-    (command,) = (found.block.text for found in examples("docs/python.md") if found.block.mark == "gunicorn")
-    arguments = [sys.executable, "-m", *shlex.split(command.replace(":8000", f":{port}"))]
+    arguments = server_command("gunicorn", port)
     own_home = environment(HOME=str(tmp_path), XDG_RUNTIME_DIR=str(tmp_path))
     with subprocess.Popen(arguments, cwd=tmp_path, env=own_home, stderr=subprocess.PIPE, text=True) as server:
         try:
             first_workers = all_workers_say("Hello")
             cluster.kill(cluster.leader())
-            kv.apply("web/", {"page": {"greeting": "Welcome"}})
+            kv["web/page/title"] = "Shop"
+            exec(CHANGE_GREETING, {"kv": kv})
+            assert "web/page/title" in kv
             assert all_workers_say("Welcome") == first_workers
             # Workers that are forked later follow, too.
             server.send_signal(signal.SIGHUP)
@@ -118,6 +128,88 @@ def test_each_worker_of_the_web_service_follows_its_settings(
             server.terminate()
             _, log = server.communicate(timeout=TIMEOUT_S)
     assert "Traceback" not in log
+
+
+@contextmanager
+def logging_to(log: Path, command: list[str]) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a command in the folder of its log. It must not end by itself, and must not log a traceback."""
+    own_home = environment(HOME=str(log.parent), XDG_RUNTIME_DIR=str(log.parent))
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(command, cwd=log.parent, env=own_home, stdout=output, stderr=output) as process,
+    ):
+        try:
+            yield process
+            assert process.poll() is None, log.read_text()
+        finally:
+            process.terminate()
+    assert "Traceback" not in log.read_text()
+
+
+def page_at(port: int) -> str:
+    with suppress(OSError), build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}/", timeout=TIMEOUT_S) as page:
+        return page.read().decode()
+    return ""
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")
+@pytest.mark.parametrize("outage", ["killed", "frozen"])
+def test_the_services_recover_from_an_outage_that_outlasts_their_ttls(
+    cluster: CloudctlCluster, kv: Client, tmp_path: Path, outage: str
+) -> None:
+    def wait_until_logged(name: str, text: str) -> None:
+        wait_for(lambda: text in (tmp_path / f"{name}.log").read_text(), f"{name} logs {text!r}")
+
+    def wait_until_served(greeting: str) -> None:
+        def both_workers_agree() -> bool:
+            pages = set(threads.map(page_at, [gevent_port] * 16))
+            workers.update(page for page in pages if page.startswith(f"{greeting} from worker"))
+            return len(workers) == 2
+
+        workers: set[str] = set()
+        with ThreadPoolExecutor(8) as threads:
+            wait_for(both_workers_agree, f"both workers of gunicorn say {greeting}")
+        wait_for(lambda: page_at(uvicorn_port) == f'"{greeting}"', f"uvicorn says {greeting}")
+
+    def lease_of_address() -> int | None:
+        return next((item.document["lease"] for item in kv.list("services/web1")), None)
+
+    gevent_port, uvicorn_port = free_ports(2)
+    (tmp_path / "service.py").write_text(cluster.with_ports(PROGRAMS["web-service"]))
+    (tmp_path / "api.py").write_text(cluster.with_ports(PROGRAMS["fastapi-service"]))
+    commands = {
+        "gevent": server_command("gevent", gevent_port),
+        "uvicorn": server_command("uvicorn", uvicorn_port),
+        "leader": [sys.executable, "-c", cluster.with_ports(PROGRAMS["cron-job"])],
+        "flag": [sys.executable, "-c", cluster.with_ports(PROGRAMS["feature-flag"])],
+    }
+    kv["web/page/greeting"] = "Before"
+    with ExitStack() as programs:
+        for name, command in commands.items():
+            programs.enter_context(logging_to(tmp_path / f"{name}.log", command))
+        wait_until_served("Before")
+        wait_until_logged("leader", "report 1")
+        wait_until_logged("flag", "dark mode: off")
+        first_lease = wait_for(lease_of_address, "the address is published")
+
+        for name in NAMES:
+            (cluster.kill if outage == "killed" else cluster.freeze)(name)
+        wait_until_logged("uvicorn", "The address is not published")
+        wait_until_logged("leader", "Standing by" if outage == "killed" else "is lost")
+        wait_until_logged("gevent", "is stale")
+        wait_until_served("Before")
+        for name in NAMES:
+            (cluster.start if outage == "killed" else cluster.thaw)(name)
+        cluster.wait_ready()
+
+        kv["web/page/greeting"] = "After"
+        kv["flags/dark-mode"] = "on"
+        wait_until_served("After")
+        wait_until_logged("flag", "dark mode: on")
+        wait_until_logged("leader", f"report {int(kv['report/number']) + 2}")
+        wait_for(lambda: lease_of_address() not in (None, first_lease), "the address is published again")
+    assert "services/web1" not in kv, "a service that stops takes its address back"
 
 
 def has_ended(process_id: int) -> bool:
