@@ -167,6 +167,21 @@ def silence(request: Any) -> int:
     return NOT_DONE_YET
 
 
+def late(network: Network, delay_s: float, response: Responder) -> Responder:
+    """Respond after a delay, unless the client has left by then."""
+
+    def finish(request: Any) -> None:
+        request.write(response(request))
+        request.finish()
+
+    def reply(request: Any) -> int:
+        timer = network.clock.callLater(delay_s, finish, request)
+        request.notifyFinish().addErrback(lambda _: timer.cancel())
+        return NOT_DONE_YET
+
+    return reply
+
+
 def member(node_id: str, http_addr: str, **more: Any) -> dict[str, Any]:
     known = {"node_id": node_id, "raft_addr": f"{node_id}:9011", "http_addr": http_addr, "suffrage": "Voter"}
     return known | {"is_leader": False, "healthy": True, "match_index": 7, "lag_entries": 0} | more

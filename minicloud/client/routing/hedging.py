@@ -1,16 +1,18 @@
-"""Hedged reads: if a server is slow to respond, send the same read to other servers as well.
+"""Hedging: if a response is late, send the same request again, and keep waiting for both.
 
-This is for calls whose timeout is too short to try the servers one after another. A server that
-does not respond may be hung, or the whole cluster may just be slow. So the attempt at the first
-server continues while the client tries the other servers. The first response wins.
+A server that does not respond may be hung, or the whole cluster may just be slow. So the first
+attempt continues while the client makes further ones. The first response wins.
 
-A write is never hedged. If one server refused the write, the client still would not know whether
-the concurrent attempt at another server had taken effect.
+This is for reads whose timeout is too short to try the servers one after another, and for the
+retries in ``one_address``.
+
+A write is hedged only if its outcome is already unknown. If one attempt were refused, the client
+still would not know whether a concurrent attempt had taken effect.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from math import inf
 
@@ -19,11 +21,12 @@ from attrs import define, field
 from minicloud.client.errors import ClientClosed, ClientError, FailedAttempt
 from minicloud.client.responses import is_problem
 from minicloud.client.transports.interface import BodyStream, Outcome, Signal, Transport
+from minicloud.common.durations import MAX_TIMEOUT_S
 
 
 @define
-class HedgedRead:
-    """One read that may be in progress at two servers at once. ``send`` makes one attempt."""
+class HedgedRequest:
+    """One request that may be in progress on several connections at once. ``send`` makes one attempt."""
 
     _transport: Transport
     _send: Callable[[str], Awaitable[Outcome]]
@@ -37,6 +40,26 @@ class HedgedRead:
         Return ``first`` and its outcome, or another server and its response if that arrives
         earlier.
         """
+        return await self._run(first, others, [head_start_s])
+
+    async def repeat(self, server: str, first_wait_s: float, deadline: float) -> Outcome:
+        """Send the request to ``server``, and again after each wait. The waits double.
+
+        Return the outcome of the first attempt, or the response to a later one if that arrives
+        earlier.
+        """
+        waits_s: list[float] = []
+        wait_s = first_wait_s
+        while sum(waits_s) + wait_s < min(deadline - self._transport.now(), MAX_TIMEOUT_S):
+            waits_s.append(wait_s)
+            wait_s *= 2
+        if not waits_s:
+            return await self._send(server)
+        _, outcome = await self._run(server, [server], waits_s)
+        return outcome
+
+    async def _run(self, first: str, others: Sequence[str], waits_s: Iterable[float]) -> tuple[str, Outcome]:
+        """Ask ``first``. After each wait that ends without a result, begin to ask ``others``."""
         attempt = self._ask_first(first)
         try:
             cancels = [self._transport.start(attempt)]
@@ -44,9 +67,11 @@ class HedgedRead:
             attempt.close()
             return first, await self._send(first)
         try:
-            if not await self._transport.wait(self._arrived, self._is_over, head_start_s):
+            for wait_s in waits_s:
+                if await self._transport.wait(self._arrived, self.is_over, wait_s):
+                    break
                 cancels.append(self._transport.start(self._ask_others(others)))
-                await self._transport.wait(self._arrived, self._is_over, inf)
+            await self._transport.wait(self._arrived, self.is_over, inf)
         finally:
             self._end(first)
             for cancel in cancels:
@@ -56,7 +81,8 @@ class HedgedRead:
             raise result
         return server, result
 
-    def _is_over(self) -> bool:
+    def is_over(self) -> bool:
+        """Return whether the race has ended. An attempt that is still running must then stop."""
         return bool(self._results) or self._transport.is_closed
 
     async def _ask_first(self, server: str) -> None:
@@ -71,7 +97,7 @@ class HedgedRead:
     async def _ask_others(self, servers: Sequence[str]) -> None:
         """Try the other servers in turn. Ignore their failures: the first server may still succeed."""
         for server in servers:
-            if self._is_over():
+            if self.is_over():
                 return
             with suppress(ClientError):
                 outcome = await self._send(server)

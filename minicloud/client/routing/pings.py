@@ -22,6 +22,7 @@ from attrs import evolve, frozen
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import PIECE_BYTES, ClientRequest
 from minicloud.client.routing.calls import Call
+from minicloud.client.routing.one_address import PatientRetries
 from minicloud.client.routing.redirects import Redirects
 from minicloud.client.routing.sender import AttemptSender
 from minicloud.client.routing.server_order import ServerOrder
@@ -42,13 +43,16 @@ class Pings:
     _order: ServerOrder
     _sender: AttemptSender
     _redirects: Redirects
+    _patient: PatientRetries
 
     async def send(self, server: str, call: Call, until: float = inf) -> Outcome:
         """Send the call's request to a server, with the pings that it needs. ``until``: an earlier deadline."""
         request = call.request
         if not needs_ping(request):
+            if call.has_reached and self._patient.applies_to(server, request, call):
+                return await self._patient.send(server, request, min(until, call.limits.deadline))
             return await self._redirects.follow(server, request, min(until, call.limits.deadline))
-        first = await self._ping(server, call, until)
+        first = await self._ping(server, call, until, is_retry=call.has_reached)
         if _has_failed(first):
             if server == self._order.leader:
                 self._order.leader = None
@@ -62,9 +66,23 @@ class Pings:
         reason_to_abandon = partial(self._reason_to_abandon, server, call, first)
         return await _supervised(self._transport, send, reason_to_abandon)
 
-    async def _ping(self, server: str, call: Call, until: float = inf) -> Outcome:
+    async def _ping(self, server: str, call: Call, until: float = inf, *, is_retry: bool = False) -> Outcome:
         ping = evolve(PING, read_timeout_s=call.limits.ping_s, connect_s=call.request.connect_s)
-        return await self._sender.send(server, ping, min(until, call.limits.deadline))
+        is_patient = is_retry and self._patient.applies_to(server, ping, call)
+        send = self._patient.send if is_patient else self._sender.send
+        outcome = await send(server, ping, min(until, call.limits.deadline))
+        if not isinstance(outcome, FailedAttempt) and (node_id := outcome.header("Minicloud-Node")):
+            call.pinged_nodes |= {node_id}
+        return outcome
+
+    def _has_other_nodes(self, server: str, call: Call) -> bool:
+        """Return whether a retry could reach another node.
+
+        If different nodes have responded to the pings, the address is that of a load balancer. A
+        failed ping then shows that one of its nodes is in trouble, which may be ours.
+        """
+        is_balanced = len(call.pinged_nodes) > 1 and call.request.is_harmless_twice
+        return is_balanced or self._order.has_others(server)
 
     async def _reason_to_abandon(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
         """Ping the server while it is still working on the call's request.
@@ -74,7 +92,7 @@ class Pings:
         """
         ping = await self._ping(server, call)
         reason = _change_between(first_ping, ping)
-        if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._order.has_others(server):
+        if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._has_other_nodes(server, call):
             # A node that responds to the ping with an error is at least alive. If it is too late to
             # send the request to another node, keep waiting for this node.
             if ping.problem is not None and not call.limits.has_time_to_repeat(call.request, self._transport.now()):

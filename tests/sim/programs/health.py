@@ -13,7 +13,8 @@ since a later moment                   it has been there for less than that time
 
 A request that is sent only once has no second chance. Its outcome may be unknown unless the majority
 was there before the oldest idle connection was opened. Behind a load balancer, only the first row
-counts: a client with one address cannot tell a node that has gone silent from a slow one.
+counts: a client with one address cannot tell a node that has gone silent from a slow one, so it
+reconnects ever more rarely.
 
 After a pause, a node briefly refuses the requests that may be too old. For a call that has got
 this refusal, the majority has only been there since that time ended.

@@ -9,7 +9,7 @@ from minicloud.cli import command
 from minicloud.cli.group import COMMANDS_BY_JOB, cli
 from minicloud.client.routing.timeouts import RESPONSE_MARGIN_S
 from minicloud.common.limits import MAX_TOKEN_BYTES
-from tests.support.scripted_servers import Network, found
+from tests.support.scripted_servers import Network, found, raw
 from tests.unit.cli.in_process import Cloudctl
 
 A, B = "127.0.0.1:9001", "127.0.0.1:9002"
@@ -166,9 +166,9 @@ def test_a_missing_token_file_is_a_usage_error(cloudctl: Cloudctl) -> None:
     ("timeout", "seconds"), [("2s", 2), ("500ms", 0.5), ("5m", 300), ("1.5", 1.5), ("2", 2), ("0.05h", 180)]
 )
 def test_the_timeout_is_a_duration(network: Network, cloudctl: Cloudctl, timeout: str, seconds: float) -> None:
-    network.serve(A, found(b"v", 1))
-    assert cloudctl("get", "k", "--timeout", timeout).status == 0
-    assert network.seen[0].uri == f"/kv/k?timeout={1000 * (seconds - RESPONSE_MARGIN_S):.0f}ms"
+    network.serve(A, raw(204))
+    assert cloudctl("remove", "node4", "--timeout", timeout).status == 0
+    assert network.seen[0].uri.endswith(f"?timeout={1000 * (seconds - RESPONSE_MARGIN_S):.0f}ms")
 
 
 @pytest.mark.parametrize("timeout", ["0", "-1", "nan", "inf", "301", "2h", "soon", "2 s", "1m30"])

@@ -13,7 +13,7 @@ from twisted.internet.defer import CancelledError
 
 from minicloud.client import Client, TwistedClient, Unauthorized, Unavailable
 from minicloud.client.credential_files import CredentialFiles
-from minicloud.client.routing import folder_servers
+from minicloud.client.routing import folder_servers, new_authority
 from minicloud.client.routing.folder_servers import SETTLE_S
 from minicloud.inputs.connection import VARIABLES, choose, with_connection
 from minicloud.inputs.handover import HANDOVER_VARIABLE
@@ -317,6 +317,107 @@ def test_a_client_follows_after_a_change_of_the_ca(kind, folder: Folder, cluster
         folder.list(clusters.new.url)
         kv.head("k")
     assert clusters.new.tokens == ["", "ours"]
+
+
+def keep_calling(kv, is_done) -> None:
+    """Use the client until ``is_done()``. That also lets an event loop run its background work."""
+    deadline = time.monotonic() + 20
+    while not is_done():
+        assert time.monotonic() < deadline
+        kv.head("k")
+
+
+@pytest.fixture
+def finished_proofs(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
+    """Make clients look for a new CA at each call. Return the files whose handshakes have ended."""
+    finished = []
+    prove = new_authority.NewAuthority._prove
+
+    async def prove_and_record(self, server, found, unknown):
+        await prove(self, server, found, unknown)
+        finished.append(found)
+
+    monkeypatch.setattr(new_authority, "LOOK_S", 0)
+    monkeypatch.setattr(new_authority.NewAuthority, "_prove", prove_and_record)
+    return finished
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_client_follows_although_its_connection_is_older_than_the_ca(
+    kind, folder: Folder, clusters: Clusters, tmp_path: Path, finished_proofs
+) -> None:
+    renewed = Authority(tmp_path, "renewed")
+    clusters.old.keep_alive = True
+    with client_of(kind, from_env=True) as kv:
+        kv.head("k")
+        clusters.old.certify(renewed)
+        clusters.new.certify(renewed)
+        folder.write("ca.pem", renewed.file.read_text())
+        keep_calling(kv, lambda: finished_proofs)
+        clusters.old.keep_alive = False
+        kv.head("k")
+        clusters.break_old()
+        folder.list(clusters.new.url)
+        kv.head("k")
+    assert clusters.new.tokens == ["", "ours"]
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("is_appended", [False, True])
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_foreign_ca_beside_our_working_servers_is_not_accepted(
+    kind, is_appended: bool, folder: Folder, clusters: Clusters, finished_proofs
+) -> None:
+    theirs = clusters.foreign_ca.file.read_text()
+    with client_of(kind, from_env=True) as kv:
+        kv.head("k")
+        folder.write("ca.pem", clusters.our_ca.file.read_text() + theirs if is_appended else theirs)
+        keep_calling(kv, lambda: finished_proofs)
+        kv.head("k")
+        folder.write("ca.pem", theirs)
+        folder.list(clusters.foreign.url)
+        clusters.break_old()
+        with pytest.raises(Unavailable):
+            kv.head("k")
+    assert clusters.foreign.tokens == []
+
+
+def test_a_watch_tries_an_unproven_ca_ever_more_rarely(network: Network, folder: Folder, tmp_path: Path) -> None:
+    streams = []
+    tried_at = []
+
+    async def refuse(server, authority, addresses) -> bool:
+        tried_at.append(network.clock.seconds())
+        return False
+
+    def stream(request):
+        streams.append(request)
+        return streaming("value", 1)(request)
+
+    async def watch() -> None:
+        async for _event in kv.watch("app/k"):
+            pass
+
+    def send_heartbeats(seconds: int) -> None:
+        for _ in range(seconds // 5):
+            network.advance(5)
+            streams[0].write(b": heartbeat\n\n")
+            network.settle()
+
+    folder.write("ca.pem", Authority(tmp_path, "ours").file.read_text())
+    kv = connect(network)
+    kv._transport.is_signed_by = refuse
+    network.serve("a:443", always=stream)
+    watching = network.start(watch())
+    send_heartbeats(10)
+    folder.write("ca.pem", Authority(tmp_path, "first").file.read_text())
+    send_heartbeats(50)
+    folder.write("ca.pem", Authority(tmp_path, "second").file.read_text())
+    send_heartbeats(5)
+    assert tried_at == [15, 20, 30, 50, 65]
+    network.result(kv.close())
+    network.result(watching)
 
 
 @pytest.mark.thorough(but_first=2)

@@ -1,14 +1,12 @@
 """A short timeout must do both for a server that hangs and for a cluster that is slow."""
 
 from threading import Event, Thread
-from typing import Any
 
 import pytest
 from twisted.internet.defer import CancelledError
-from twisted.web.server import NOT_DONE_YET
 
 from minicloud.client import ClientClosed, NotFound, Unavailable
-from minicloud.client.routing.hedging import HedgedRead
+from minicloud.client.routing.hedging import HedgedRequest
 from minicloud.client.transports.base import Trust
 from minicloud.client.transports.interface import run
 from minicloud.client.transports.with_sockets import SocketTransport
@@ -21,6 +19,7 @@ from tests.support.scripted_servers import (
     Responder,
     document,
     found,
+    late,
     problem,
     raw,
     redirect,
@@ -30,19 +29,6 @@ from tests.support.scripted_servers import (
 A, B, C = "a:9001", "b:9002", "c:9003"
 VALUE = found(b"v", 3)
 SHORT_TIMEOUTS_S = [0.3, 1.0, 2.0, 2.1]
-
-
-def late(network: Network, delay_s: float, response: Responder) -> Responder:
-    def finish(request: Any) -> None:
-        request.write(response(request))
-        request.finish()
-
-    def reply(request: Any) -> int:
-        timer = network.clock.callLater(delay_s, finish, request)
-        request.notifyFinish().addErrback(lambda _: timer.cancel())
-        return NOT_DONE_YET
-
-    return reply
 
 
 @pytest.mark.parametrize("timeout_s", SHORT_TIMEOUTS_S)
@@ -166,7 +152,7 @@ def test_a_thread_closes_a_stream_that_comes_second() -> None:
             has_returned.wait(LONG_S)
         return streams[server]
 
-    assert run(HedgedRead(SocketTransport(Trust.of([], None, None)), send).race(A, [B], 0.0)) == (B, streams[B])
+    assert run(HedgedRequest(SocketTransport(Trust.of([], None, None)), send).race(A, [B], 0.0)) == (B, streams[B])
     has_returned.set()
     assert streams[A].closed.wait(LONG_S)
     assert not streams[B].closed.is_set()
@@ -182,4 +168,4 @@ def test_a_read_works_without_new_threads(monkeypatch: pytest.MonkeyPatch) -> No
         return stream
 
     monkeypatch.setattr(Thread, "start", refuse)
-    assert run(HedgedRead(SocketTransport(Trust.of([], None, None)), send).race(A, [B], 0.0)) == (A, stream)
+    assert run(HedgedRequest(SocketTransport(Trust.of([], None, None)), send).race(A, [B], 0.0)) == (A, stream)
