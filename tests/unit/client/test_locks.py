@@ -365,6 +365,16 @@ def test_a_lock_is_tried_on_older_nodes_although_the_first_server_is_frozen() ->
     assert lock.fence == "k:12"
 
 
+@pytest.mark.parametrize("timeout_s", [0, 0.1, 3])
+def test_a_short_wait_for_a_free_lock_passes_machines_that_are_off(timeout_s: float) -> None:
+    network = Network()
+    network.silent |= {"a:1", "b:1", "c:1"}
+    network.serve("d:1", always=document({"create_revision": 7, "revision": 7}))
+    lock = network.client("a:1", "b:1", "c:1", "d:1").lock("k", ttl=60, timeout_s=timeout_s)
+    network.result(lock.acquire())
+    assert lock.fence == "k:7"
+
+
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_queued", [False, True])
 def test_a_waiter_gives_up_soon_after_its_timeout_during_an_outage(world: LockWorld, is_queued: bool) -> None:
