@@ -41,7 +41,6 @@ QUICK = (
     "retry_has_a_new_key",
     "attempts_ignore_the_deadline",
     "mirror_shows_half_a_revision",
-    "mirror_trusts_a_lagging_node",
     "batch_swaps_responses",
     "batch_shares_a_token",
     "follower_waits_for_a_former_leader",

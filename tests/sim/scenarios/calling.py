@@ -71,6 +71,11 @@ def resume_a_mirror_after_a_forget() -> None:
     _check(kept.load(kept.FOLDER / "mirror_resumes_after_a_forget.json").plan)
 
 
+def mirror_on_a_follower_that_lags() -> None:
+    """The node of a mirror hears from its leader, but falls further and further behind."""
+    _check(kept.load(kept.FOLDER / "mirror_on_a_follower_that_lags.json").plan)
+
+
 def mirror_while_all_ports_are_closed() -> None:
     """Each attempt to reconnect is refused at once."""
     _run(
