@@ -18,6 +18,11 @@ class Clock:
 
 
 @pytest.fixture
+def clock():
+    return Clock()
+
+
+@pytest.fixture
 def reads(clock):
     return Reads(Gate(None, None), clock, 1.0, 1)
 
