@@ -2,7 +2,7 @@
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, element, setText } from "../dom.js";
-import { isUp, reachability } from "./health.js";
+import { isUp, mayLackKeys, reachability } from "./health.js";
 import { count, serial, shortSize } from "../text.js";
 
 /** The page may stay open while its node goes back to a version without verdicts. */
@@ -23,13 +23,13 @@ export function showBanner(cluster, leaderlessSince, isStale) {
   if (verdict.next_step && missing.length === 0) showNextStep(verdict);
   else setText("banner-next", "");
   showItems("banner-also", (verdict.also ?? []).map((other) => `Also: ${titleOf(other)}. ${other.text}`));
-  showMissing(missing);
+  showMissing(missing, mayLackKeys(status));
   showVoters(cluster, down, isStale);
   setText("fact-leader", isStale ? "unknown" : status.leader_id || "none");
   setText("fact-term", serial(status.term));
   setText("fact-commit", serial(status.commit_index));
-  setText("fact-keys", count(cluster.keys));
-  setText("fact-bytes", shortSize(cluster.key_bytes));
+  setText("fact-keys", mayLackKeys(status) ? "unknown" : count(cluster.keys));
+  setText("fact-bytes", mayLackKeys(status) ? "unknown" : shortSize(cluster.key_bytes));
   setText("fact-pending", count(cluster.pending_proposals));
 }
 
@@ -56,10 +56,13 @@ function showNextStep({ next_step: step, guide }) {
   $("banner-next").replaceChildren(text, link);
 }
 
-function showMissing(missing) {
+function showMissing(missing, lacksKeys) {
   const names = missing.map((member) => `${member.node_id} (${addressesOf(member)})`);
   $("missing").hidden = names.length === 0;
   setText("backup-command", `cloudctl -s ${new URL(".", document.baseURI).href.slice(0, -1)} backup survivor.ndjson --stale`);
+  $("backup-advice").hidden = lacksKeys;
+  $("backup-command").hidden = lacksKeys;
+  $("folder-advice").hidden = !lacksKeys;
   showItems("missing-nodes", names);
 }
 

@@ -36,3 +36,8 @@ export function role(member, status) {
   if (isUp(member, status.node_id) === false || member.suffrage === "Learner") return member.suffrage;
   return "Follower";
 }
+
+/** A node that has not heard from a leader since it started has applied only its snapshot, not its log. */
+export function mayLackKeys(status) {
+  return !status.leader_id && status.last_contact_ms === null;
+}

@@ -1,8 +1,8 @@
 // Deletes the folder that is active in the tree, and offers to undo that.
 
-import { changeFailure, countKeys, deletePrefix, ErrorResponse, isRequestError } from "../api.js";
+import { changeFailure, countKeys, deletePrefix, ErrorResponse, isOutcomeUnknown, isRequestError, listVersions } from "../api.js";
 import { $, onClick, showMessage } from "../dom.js";
-import { mayWrite, onRights } from "../rights.js";
+import { clusterHasTokens, mayWrite, onRights, tokenName } from "../rights.js";
 import { keyCount } from "../text.js";
 import { confirmDeleteFolder, enteredNote } from "./dialogs.js";
 import { risksOfDeleting } from "./folder-risks.js";
@@ -20,6 +20,14 @@ const undoButton = /** @type {HTMLElement} */ ($("undo-folder"));
  * @type {number[]}
  */
 let undoable = [];
+/** How many keys those revisions have deleted. */
+let deletedCount = 0;
+/**
+ * Set if a delete may have written revisions that the node has not reported. `since` is a revision
+ * from before that delete.
+ * @type {{prefix: string, since: number} | null}
+ */
+let unreported = null;
 /** The folder whose delete has failed last. If the user tries again, one undo covers both parts. */
 let unfinished = "";
 let isBusy = false;
@@ -43,7 +51,8 @@ async function askAndDelete() {
   isBusy = true;
   try {
     const { warning, mayUndo } = await risksOfDeleting(prefix);
-    if (await isConfirmed(prefix, warning)) await deleteFolder(prefix, mayUndo);
+    const since = await confirmedAt(prefix, warning);
+    if (since !== null) await deleteFolder(prefix, mayUndo, since);
   } catch (error) {
     if (!isRequestError(error)) throw error;
     say("bad", `Nothing was deleted. ${readFailure(error, "folder", () => say("none", ""))}`);
@@ -55,26 +64,29 @@ async function askAndDelete() {
 /**
  * Asks the user, and asks again if the folder has grown while the dialog was open. There is no
  * third question, because a folder that a program keeps filling could then never be deleted.
+ * Returns the revision at which the keys were last counted, or null if the user has declined.
  * @param {string} prefix
  * @param {string} warning
  */
-async function isConfirmed(prefix, warning) {
+async function confirmedAt(prefix, warning) {
   const shown = await countKeys(prefix);
-  if (!(await confirmDeleteFolder(prefix, shown.count, warning))) return false;
+  if (!(await confirmDeleteFolder(prefix, shown.count, warning))) return null;
   const now = await countKeys(prefix);
-  if (now.count <= shown.count) return true;
+  if (now.count <= shown.count) return now.revision;
   const growth = `Nothing is deleted yet: the folder has grown by ${keyCount(now.count - shown.count)}.`;
-  return confirmDeleteFolder(prefix, now.count, `${growth} ${warning}`, enteredNote());
+  const isConfirmed = await confirmDeleteFolder(prefix, now.count, `${growth} ${warning}`, enteredNote());
+  return isConfirmed ? now.revision : null;
 }
 
 /**
  * @param {string} prefix
  * @param {boolean} mayUndo
+ * @param {number} since
  */
-async function deleteFolder(prefix, mayUndo) {
+async function deleteFolder(prefix, mayUndo, since) {
   /** @param {number} deleted */
   const summary = (deleted) => `Deleted ${keyCount(deleted)} under “${spelledOut(prefix)}”.`;
-  if (prefix !== unfinished) undoable = [];
+  if (prefix !== unfinished) forgetUndo();
   undoButton.hidden = true;
   say("none", "Deleting…");
   let outcome;
@@ -86,11 +98,13 @@ async function deleteFolder(prefix, mayUndo) {
     if (!isRequestError(error)) throw error;
     outcome = error instanceof ErrorResponse ? error.document : {};
     unfinished = prefix;
+    if (isOutcomeUnknown(error)) unreported ??= { prefix, since };
     const progress = outcome.deleted ? `${summary(outcome.deleted)} Then the delete stopped. ` : "";
-    say("bad", progress + changeFailure(error, "“Changes” shows what was deleted, and can undo it."));
+    say("bad", progress + changeFailure(error, "“Changes” shows what was deleted."));
   }
   undoable.push(...(outcome.revisions ?? []));
-  undoButton.hidden = !mayUndo || undoable.length === 0;
+  deletedCount += outcome.deleted ?? 0;
+  undoButton.hidden = !mayUndo || (undoable.length === 0 && unreported === null);
   // The delete button disappears with its folder.
   if (document.activeElement === deleteButton) (undoButton.hidden ? $("refresh") : undoButton)?.focus();
   readAll();
@@ -102,11 +116,45 @@ async function undoDelete() {
   const sayUnlessEmpty = (level, text) => {
     if (text !== "") say(level, text);
   };
-  if (!(await undoRevisions(undoable, sayUnlessEmpty))) return;
+  let revisions = undoable;
+  try {
+    if (unreported !== null) revisions = [...new Set([...undoable, ...(await ownDeletes(unreported))])];
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    return say("bad", `Nothing was undone. ${readFailure(error, "folder", undoDelete)}`);
+  }
+  if (revisions.length === 0) return say("none", "Nothing to undo: the history has no delete in this folder so far.");
+  if (!(await undoRevisions(revisions, sayUnlessEmpty, deletedCount))) return;
   if (document.activeElement === undoButton) $("refresh")?.focus();
-  undoable = [];
+  forgetUndo();
   undoButton.hidden = true;
   readAll();
+}
+
+function forgetUndo() {
+  undoable = [];
+  deletedCount = 0;
+  unreported = null;
+}
+
+/**
+ * Returns the revisions after `since` in which this token has deleted keys of the folder.
+ * @param {{prefix: string, since: number}} span
+ */
+async function ownDeletes(span) {
+  const by = clusterHasTokens() ? tokenName() : null;
+  const query = { ...span, ...(by !== null && { by }) };
+  /** @type {Set<number>} */
+  const revisions = new Set();
+  let page = await listVersions(query);
+  for (;;) {
+    for (const { kind, revision } of page.versions) {
+      if (kind === "delete") revisions.add(revision);
+    }
+    if (page.next_cursor === null) return revisions;
+    // Skips the rest of the last revision, which may have thousands of keys.
+    page = await listVersions({ ...query, before: page.versions.at(-1).revision });
+  }
 }
 
 /**

@@ -43,8 +43,9 @@ export function isConflict(error) {
   return error instanceof ErrorResponse && error.code === "precondition_failed";
 }
 
+/** The 404 of a node that has not heard from a leader is retryable, because the key may exist. */
 export function isNotFound(error) {
-  return error instanceof ErrorResponse && error.code === "key_not_found";
+  return error instanceof ErrorResponse && error.code === "key_not_found" && !error.document.retryable;
 }
 
 function needsToken(error, place, repeat) {

@@ -24,6 +24,8 @@ let counting = new AbortController();
 let typingTimer = 0;
 /** Whether watch.js keeps the tree up to date. */
 let isFollowing = false;
+/** Whether the node may lack keys, so that an empty list proves nothing. */
+let isPartial = false;
 
 export function startSearch() {
   startScope(() => {
@@ -121,6 +123,7 @@ function showError(text) {
 }
 
 function showTotal() {
+  if (isPartial) return setText("tree-count", "Number of keys unknown");
   if (contains) return setText("tree-count", searchSummary(treeState().root));
   if (total === null) return setText("tree-count", "Counting…");
   const keys = keyCount(total.count);
@@ -133,6 +136,14 @@ function searchSummary({ size, searched }) {
   const keys = size === 1 ? "1 key contains" : `${count(size)} keys contain`;
   const all = searched.isAll ? `all ${count(searched.keys)}` : `the first ${count(searched.keys)} of ${count(total?.count)}`;
   return `${keys} “${spelledOut(contains)}”. Searched ${all}.`;
+}
+
+export function setPartial(now) {
+  if (now === isPartial) return;
+  isPartial = now;
+  if (prefix === null) return;
+  showTotal();
+  showResult();
 }
 
 export function setFollowing(now) {
@@ -154,11 +165,12 @@ export function showAge() {
 export function showResult() {
   const isEmpty = treeState().root.rows === 0;
   if (contains) showTotal();
-  const isAll = prefix === "" && contains === "";
+  const isAll = prefix === "" && contains === "" && !isPartial;
   $("no-keys").hidden = !isEmpty || !isAll;
   $("no-match").hidden = !isEmpty || isAll;
-  setText("no-match-title", contains ? "No key contains this text" : "No key begins with this text");
-  $("no-match-hint").hidden = contains !== "";
+  const noMatch = contains ? "No key contains this text" : "No key begins with this text";
+  setText("no-match-title", isPartial ? "The keys are not known yet" : noMatch);
+  $("no-match-hint").hidden = contains !== "" || isPartial;
   setText("create-command", createCommand());
 }
 

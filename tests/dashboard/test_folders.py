@@ -23,6 +23,11 @@ STOP_HALF_WAY = """requests.replacement = (path, method, response, body) => {
 }"""
 """Turns the response to the next delete into an error that reports the delete's progress."""
 
+LOSE_RESPONSE = """requests.replacement = (path, method) => {
+    if (method === "DELETE") throw new TypeError("Failed to fetch");
+    return null;
+}"""
+
 
 @pytest.fixture
 def node(shared_node: Node) -> Node:
@@ -110,6 +115,36 @@ async def test_one_undo_covers_a_delete_that_took_two_attempts(node: Node, brows
     await confirm(keys, "Deleted 1 key")
     await keys.page.click("undo-folder")
     await confirm(keys, "3 keys taken back")
+
+
+@pytest.mark.parametrize("more", [0, KEYS_IN_ONE_DELETE])
+@pytest_twisted.ensureDeferred
+async def test_a_delete_whose_response_is_lost_can_be_undone(node: Node, browser: Browser, more: int) -> None:
+    store(node, *(f"shop/items/{number}" for number in range(more)), "shop/earlier", "shop/third")
+    send(node, "DELETE", "/kv/shop/earlier")
+    keys = await begin_delete(browser, node)
+    await keys.page.evaluate(f"{INTERCEPT}; {LOSE_RESPONSE}")
+    await confirm(keys, "The node did not respond. The change may have taken effect.")
+    with Client(f"{node.host}:{node.http_port}", token=new_token(node, name=f"other{more}")) as other:
+        other.put("shop/later", "v")
+        other.delete("shop/later")
+    await keys.page.click("undo-folder")
+    await keys.page.until_text("question-text", f"This changes {more + 3:,} keys.")
+    await keys.answer("yes")
+    await keys.page.until("document.getElementById('undo-folder').hidden")
+    assert count(node) == more + 3
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_undo_says_that_an_expiring_key_does_not_come_back(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/shop/session?ttl=5m")
+    keys = await begin_delete(browser, node)
+    await confirm(keys, "Deleted 3 keys")
+    await keys.page.click("undo-folder")
+    await keys.page.until_text("question-warning", "1 key cannot come back")
+    await keys.answer("yes")
+    await keys.page.until_text("folder-message", "1 key cannot come back")
+    assert count(node) == 2
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,11 @@ from tests.dashboard.keys_page import FOLLOWING, KeysPage
 STALE_LABEL = "(document.getElementById('keys-stale').hidden ? '' : document.getElementById('keys-stale').innerText)"
 
 
+def shown(element: str) -> str:
+    """Return an expression for the text of an element, without its hidden parts."""
+    return f"document.getElementById('{element}').innerText"
+
+
 @pytest_twisted.ensureDeferred
 async def test_without_a_leader_keys_are_read_stale_and_labelled(browser: Browser, nodes: FakeNodes) -> None:
     nodes.put("a", b"one")
@@ -80,3 +85,28 @@ async def test_the_page_stops_following_while_its_node_has_lost_the_leader(brows
     del node.begin_read
     node.has_lost_leader = False
     await keys.page.until(f"{FOLLOWING} && document.getElementById('value-text').textContent === 'two'")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_node_that_has_restarted_alone_does_not_claim_to_be_empty(browser: Browser, nodes: FakeNodes) -> None:
+    leader, nodes.cluster.leader = nodes.cluster.leader, None
+    nodes.cluster.nodes["node1"].last_contact_ms = None
+    await nodes.stop("node2")
+    await nodes.stop("node3")
+    keys = KeysPage(await browser.open(f"{nodes.url()}#keys/color"))
+    page = keys.page
+    page.expect_errors("404|503")
+    await page.until(f"{shown('keys')}.includes('The keys are not known yet')")
+    await page.until_text("value-message", "it may exist")
+    text = await page.evaluate(shown("keys"))
+    assert "keys may be missing" in text
+    assert not any(claim in text for claim in ("No keys yet", "0 keys", "does not exist"))
+
+    await page.evaluate("location.hash = '#cluster'")
+    await page.until(f"{shown('missing')}.includes('keep this node')")
+    assert "--stale" not in await page.evaluate(shown("missing"))
+    assert await page.text("fact-keys") == "unknown"
+
+    await page.evaluate("location.hash = '#keys'")
+    nodes.cluster.leader = leader
+    await page.until(f"{shown('keys')}.includes('No keys yet')")
