@@ -76,7 +76,7 @@ async def test_the_changes_need_a_token_and_bring_a_deleted_key_back(browser: Br
     await page.click_on(labelled(f"Undo: revision {revision}"))
     await until_diff(page, "question-changes", "", MARKUP)
     await keys.answer("yes")
-    await keys.message("1 key taken back", "recent-message")
+    await keys.message("Changes to 1 key undone", "recent-message")
     assert stored(node, quote(MARKUP))["value"] == MARKUP
 
 
@@ -125,7 +125,7 @@ async def test_a_revision_is_one_entry_with_old_and_new_values_and_is_undone_who
     await page.click_on(labelled(f"Undo: revision {second}"))
     await page.until_text("question-text", "This changes 3 keys.")
     await page.click("answer-yes")
-    await page.until_text("recent-message", "3 keys taken back")
+    await page.until_text("recent-message", "Changes to 3 keys undone")
     items = send(node, "GET", "/kv?prefix=site/")["items"]
     assert {item["key"]: item["value"] for item in items} == {"site/host": "db1 in Paris", "site/port": "5432"}
 
@@ -141,7 +141,7 @@ async def test_an_undo_leaves_out_a_key_that_has_changed_since_and_says_so_first
     await page.until_text("question-warning", "Left out: part/b (changed since).")
     assert await page.text("answer-yes") == "Undo the rest"
     await page.click("answer-yes")
-    await page.until_text("recent-message", "1 key taken back")
+    await page.until_text("recent-message", "Changes to 1 key undone")
     assert (stored(node, "part/a")["value"], stored(node, "part/b")["value"]) == ("1", "3")
 
 
@@ -155,7 +155,7 @@ async def test_an_undo_names_a_key_that_changes_during_the_question(browser: Bro
     await page.until_text("question-warning", "Left out: race/b (changed since).")
     send(node, "PUT", "/kv/race/a?ttl=1h", b"brief")
     await page.click("answer-yes")
-    await page.until_text("recent-message", "Nothing was taken back. Left out: race/a (expires), race/b")
+    await page.until_text("recent-message", "Nothing was undone. Left out: race/a (expires), race/b")
 
 
 @pytest_twisted.ensureDeferred
@@ -287,6 +287,6 @@ async def test_revisions_have_no_separators_so_that_cloudctl_takes_them(browser:
     await page.click("to-recent")
     await page.click_on(labelled(f"Undo: revision {revision}"))
     await keys.answer("yes")
-    await keys.message("1 key taken back", "recent-message")
+    await keys.message("Changes to 1 key undone", "recent-message")
     for part in ("key-panel", "recent", "question"):
         assert not re.search(r"\d,\d{3}", await page.text(part))

@@ -77,7 +77,7 @@ async def test_a_folder_is_deleted_and_comes_back(node: Node, browser: Browser, 
     await keys.page.until("document.getElementById('delete-folder').hidden")
     assert await keys.page.focused() == "undo-folder"
     await keys.page.press("Enter")
-    await confirm(keys, f"{total:,} keys taken back")
+    await confirm(keys, f"Changes to {total:,} keys undone")
     assert count(node) == total
 
 
@@ -114,7 +114,7 @@ async def test_one_undo_covers_a_delete_that_took_two_attempts(node: Node, brows
     await keys.page.click("delete-folder")
     await confirm(keys, "Deleted 1 key")
     await keys.page.click("undo-folder")
-    await confirm(keys, "3 keys taken back")
+    await confirm(keys, "Changes to 3 keys undone")
 
 
 @pytest.mark.parametrize("more", [0, KEYS_IN_ONE_DELETE])
@@ -180,7 +180,7 @@ async def test_a_token_deletes_only_folders_that_it_may_write_whole(node: Node, 
     await keys.page.until_text("question-warning", "only if a history rule covers")
     await confirm(keys, "Deleted 1 key")
     await keys.page.click("undo-folder")
-    await confirm(keys, "1 key taken back")
+    await confirm(keys, "Changes to 1 key undone")
 
     send(node, "DELETE", "/history-rules?prefix=")
     await keys.page.click("delete-folder")

@@ -90,7 +90,7 @@ async def test_a_change_is_found_and_undone(keys: KeysPage, place: Place) -> Non
     await keys.page.until("document.querySelectorAll('#recent-log > li').length === 2")
     await keys.page.click_on(labelled(f"Undo: revision {wrong.revision}"))
     await keys.answer("yes")
-    await keys.message("3 keys taken back", "recent-message")
+    await keys.message("Changes to 3 keys undone", "recent-message")
     assert stored(place, "site/") == {"site/host": b"db1", "site/port": b"5432"}
 
 
