@@ -1,5 +1,6 @@
-"""``twistd minicloud --check``. The test of the production guide runs it beside a real node."""
+"""``twistd minicloud --check``. ``tests/cluster/test_check.py`` compares it with a real start."""
 
+import errno
 import io
 import os
 import socket
@@ -11,6 +12,9 @@ from unittest.mock import patch
 import pytest
 from twisted.scripts.twistd import ServerOptions
 
+from minicloud import __version__
+from minicloud.storage.real_files import RealFiles
+from minicloud.storage.storage import Storage
 from tests.support.certificates import Authority
 
 CONFIG = """\
@@ -84,7 +88,7 @@ def test_a_certificate_warns_before_its_end_and_fails_after_it(
     assert warning in messages
 
 
-def test_a_certificate_for_another_host_gets_the_warning_of_a_start(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lone_node_with_a_certificate_for_another_host_gets_only_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MINICLOUD_LISTEN_ADDR", "127.0.0.7:9001")
     status, messages = check()
     assert status == 0
@@ -94,3 +98,51 @@ def test_a_certificate_for_another_host_gets_the_warning_of_a_start(monkeypatch:
 def test_a_shipped_example_does_not_pass_for_the_config_of_the_user() -> None:
     _, messages = check(config="configs/node1.yaml")
     assert "uses the shipped example" in messages
+
+
+def open_data_folder() -> Storage:
+    return Storage.open(RealFiles(Path("data/node1")), node_id="node1", new_instance_id=lambda: "1")
+
+
+def test_a_data_folder_that_the_node_has_locked_gets_no_warning() -> None:
+    storage = open_data_folder()
+    try:
+        status, messages = check()
+    finally:
+        storage.close()
+    assert (status, messages.count("\n")) == (0, 1)
+
+
+def test_a_data_folder_that_cannot_be_read_gets_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(files: RealFiles, path: str) -> None:
+        raise PermissionError(errno.EACCES, "Permission denied", files.describe(path))
+
+    open_data_folder().close()
+    monkeypatch.setattr(RealFiles, "open_read", refuse)  # File modes would not stop root.
+    status, messages = check()
+    assert status == 0
+    assert "identity.json: Permission denied" in messages
+    assert messages.endswith("is valid, with 1 warning\n")
+
+
+def test_damage_that_peers_may_repair_gets_a_warning_and_the_last_line_counts_all() -> None:
+    open_data_folder().close()
+    Path("data/node1/hard_state").unlink()
+    Path("node.yaml").write_text(f"{CONFIG}join_url: http://127.0.0.1:9002\n")
+    status, messages = check()
+    assert status == 0
+    assert "only if its peers can rebuild it" in messages
+    assert messages.endswith("is valid, with 2 warnings\n")
+
+
+def test_a_peer_certificate_that_is_not_valid_yet_fails(authority: Authority) -> None:
+    authority.issue("node1", since=datetime.now(UTC) + timedelta(days=3))
+    status, messages = check()
+    assert status == 1
+    assert "other nodes would refuse" in messages.splitlines()[-1]
+
+
+def test_the_option_version_names_minicloud(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="0"):
+        ServerOptions().parseOptions(["minicloud", "--version"])
+    assert capsys.readouterr().out.startswith(f"minicloud version: {__version__}\nTwisted version: ")

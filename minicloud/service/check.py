@@ -1,0 +1,166 @@
+"""``twistd minicloud --check``: finds what would keep a node from starting, or out of its cluster.
+
+The check may run beside the node, so it takes no lock, serves no port and writes nothing. It does
+not read the log or the snapshots, which the running node changes.
+
+A mistake that is certain raises an error. The check may also run on another machine, as another
+user, or before the first start. So whatever depends on those is only a warning.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable
+from pathlib import Path
+
+from twisted.internet.interfaces import IReactorTime
+
+from minicloud.backups.format import BadBackup, verify
+from minicloud.common.errors import StartError
+from minicloud.config import Settings
+from minicloud.inputs.text import BadInput, TextFile
+from minicloud.service.assembly import warn_of_useless_hosts
+from minicloud.service.credentials import Credentials
+from minicloud.service.ports import CannotBind, try_address
+from minicloud.storage.errors import Damaged, StorageError, UnsafeFolder
+from minicloud.storage.folder import read_own_identity
+from minicloud.storage.hard_state import read_hard_state
+from minicloud.storage.real_files import RealFiles
+from minicloud.storage.segment import LOG_FOLDER, segment_numbers
+from minicloud.storage.snapshots import SNAPSHOT_FOLDER
+
+Warn = Callable[[str], None]
+
+
+def check_node(settings: Settings, clock: IReactorTime, warn: Warn) -> None:
+    """Check all that a start needs besides the settings. Raises StartError or PeerTlsError.
+
+    The warnings that a start would log are logged here, too. All others go to ``warn``.
+    """
+    _check_credentials(settings, clock)
+    warn_of_useless_hosts(settings)
+    _check_addresses(settings, warn)
+    _check_join_url(settings, warn)
+    try:
+        is_new = _check_data_folder(settings, warn)
+    except StorageError as error:
+        raise StartError(f"data_dir: {error}") from None
+    except (NotADirectoryError, IsADirectoryError) as error:
+        raise StartError(f"data_dir: cannot use {error.filename}: {error.strerror}") from None
+    except OSError as error:
+        warn(f"data_dir: cannot read {error.filename or settings.data_dir}: {error.strerror}")
+    else:
+        if is_new and settings.bootstrap_from is not None:
+            _check_backup(settings.bootstrap_from)
+
+
+def _check_credentials(settings: Settings, clock: IReactorTime) -> None:
+    credentials = Credentials(settings, clock, redacted=[])
+    credentials.warn_of_expiry()
+    if any(left_s <= 0 for left_s in credentials.seconds_left().values()):
+        raise StartError("a certificate has expired")
+    for setting, flaws in credentials.flaws.items():
+        # Other nodes also connect to the HTTP port. But a node without peers has only clients,
+        # which may know it under another name, or trust another CA.
+        if flaws and (setting == "peer_cert" or _has_peers(settings)):
+            raise StartError(
+                f"tls.{setting}: other nodes would refuse the certificate in {getattr(settings.tls, setting)}: "
+                f"it {' and '.join(flaws)}"
+            )
+
+
+def _has_peers(settings: Settings) -> bool:
+    return any(url != settings.http_base for url in settings.join_url)
+
+
+def _check_addresses(settings: Settings, warn: Warn) -> None:
+    raft_setting = "raft_addr" if settings.raft_listen_addr == settings.raft_addr else "raft_listen_addr"
+    for setting, address in (("listen_addr", settings.listen_addr), (raft_setting, settings.raft_listen_addr)):
+        try:
+            try_address(address)
+        except CannotBind as error:
+            warn(f"{setting}: the node cannot start on this machine: expected {error}")
+
+
+def _check_join_url(settings: Settings, warn: Warn) -> None:
+    scheme = "https://" if settings.tls.serves_https else "http://"
+    if others := [url for url in settings.join_url if not url.startswith(scheme)]:
+        warn(f"join_url: this node serves {scheme}, and its peers must do the same, but they are {', '.join(others)}")
+
+
+def _check_data_folder(settings: Settings, warn: Warn) -> bool:
+    """Return whether the node would start without a cluster. Raises StorageError and OSError."""
+    folder = settings.data_dir.absolute()
+    nearest = next(path for path in (folder, *folder.parents) if _exists(path))
+    if not nearest.exists():
+        warn(f"data_dir: the link {nearest} leads to {nearest.readlink()}, which does not exist")
+        return False
+    if not nearest.is_dir():
+        raise StartError(f"data_dir: expected a folder, but {nearest} is a file")
+    if nearest != folder:
+        if not os.access(nearest, os.W_OK):
+            warn(f"data_dir: this user cannot create {folder}")
+        return True
+    _check_permissions(folder, warn)
+    try:
+        return not _read_cluster_id(RealFiles(folder), settings.node_id)
+    except Damaged as damage:
+        if not _has_peers(settings):
+            raise
+        warn(f"data_dir: {damage.problem}; the node starts only if its peers can rebuild it")
+        return False
+
+
+def _exists(path: Path) -> bool:
+    """Return whether there is a file, a folder or a link. Raises OSError if that is unknown."""
+    try:
+        path.lstat()
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return True
+
+
+def _check_permissions(folder: Path, warn: Warn) -> None:
+    """Raises UnsafeFolder and OSError."""
+    paths = [folder, *folder.iterdir(), *folder.glob(f"{LOG_FOLDER}/*"), *folder.glob(f"{SNAPSHOT_FOLDER}/*")]
+    # A start creates a file to learn whether the file system stores modes, which we must not do.
+    # But if any file is private, we know that it does.
+    keeps_modes = any(map(_is_private, paths))
+    files = RealFiles(folder)
+    files.check_private(keeps_modes=lambda _: keeps_modes)
+    try:
+        files.check_private(keeps_modes=lambda _: True)
+    except UnsafeFolder as error:
+        warn(f"data_dir: {error}")
+    own = (path for path in paths if path.name != "lost+found")
+    if closed := [path for path in own if not os.access(path, os.R_OK | os.W_OK) and _exists(path)]:
+        warn(f"data_dir: this user cannot read and write {closed[0]}")
+
+
+def _is_private(path: Path) -> bool:
+    try:
+        return not path.stat().st_mode & stat.S_IWOTH
+    except FileNotFoundError:  # The running node has just removed the file.
+        return False
+
+
+def _read_cluster_id(files: RealFiles, node_id: str) -> str:
+    """Return the cluster of the data folder, or "" if it has none. Raises as ``read_folder``."""
+    identity = read_own_identity(files, node_id)
+    if identity is None:
+        return ""
+    read_hard_state(files)
+    if not segment_numbers(files):
+        raise Damaged(files.describe(LOG_FOLDER), 0, "it has no segment")
+    return identity.cluster_id
+
+
+def _check_backup(backup: Path) -> None:
+    try:
+        with backup.open("rb") as stream:
+            verify(TextFile(stream))
+    except OSError as error:
+        raise StartError(f"bootstrap_from: cannot read {backup}: {error.strerror or error}") from None
+    except (BadBackup, BadInput) as error:
+        raise StartError(f"bootstrap_from: {backup} is damaged at {error}; use another backup") from None
