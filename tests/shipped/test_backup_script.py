@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families as parse_text
 
 from tests.shipped.monitoring.prometheus import MONITORING, promtool
 from tests.support.cluster import wait_for
@@ -114,9 +115,10 @@ def test_a_metrics_file_that_cannot_be_written_is_an_error_but_costs_no_backup(m
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not shutil.which("prometheus-node-exporter"), reason="prometheus-node-exporter is not installed")
-def test_node_exporter_serves_the_time(machine: Path) -> None:
+def test_node_exporter_serves_the_time_of_each_job(machine: Path) -> None:
     metrics = machine / METRICS
     assert back_up(machine, METRICS) == 0
+    assert back_up(machine, 'text files/a "second" \\ job.prom', ending="exit 5") != 0
     promtool("check", "metrics", stdin=metrics.read_bytes())
     (port,) = free_ports(1)
     command = [
@@ -132,30 +134,71 @@ def test_node_exporter_serves_the_time(machine: Path) -> None:
         finally:
             exporter.kill()
     assert "node_textfile_scrape_error 0" in served
-    assert time_in(served) == time_in(metrics.read_text())
+    (family,) = (each for each in parse_text(served) if each.name == METRIC)
+    times = {sample.labels["backup"]: sample.value for sample in family.samples}
+    assert times == {"backup": time_in(metrics.read_text()), 'a "second" \\ job': 0}
+
+
+def backup(instance: str = "a", name: str = "prod", job: str = "backups") -> str:
+    label = f',backup="{name}"' if name else ""
+    return f'{METRIC}{{job="{job}",instance="{instance}"{label}}}'
+
+
+def up(instance: str = "a", job: str = "backups") -> str:
+    return f'up{{job="{job}",instance="{instance}"}}'
+
+
+def nightly(first_day: int = 0) -> str:
+    """Return the samples of a backup at each midnight, from the beginning of that day on."""
+    return " ".join(f"{day * 86400}x47" for day in range(first_day, 11))
+
+
+UP, DOWN, DIES = "1x528", "0x528", "1 0x527"
+NEVER, ALWAYS, FROM_DAY_2 = [], [(1, 240)], [(27.5, 240)]
+
+SITUATIONS = {
+    "never set up": ({up(job="node"): DOWN, up("b", "node"): UP}, NEVER),
+    "every night": ({up(): UP, backup(): nightly()}, NEVER),
+    "one night fails": ({up(): UP, backup(): f"1x95 {nightly(2)}"}, [(27.5, 47.5)]),
+    "has never worked": ({up(job="node"): UP, backup(job="node"): "_x96 0x432"}, [(49, 240)]),
+    "a slow first backup": ({backup(): f"_x94 0 0 {nightly(2)}"}, NEVER),
+    "the script never starts": ({up(): UP}, ALWAYS),
+    "the exporter was never reached": ({up(): DOWN}, ALWAYS),
+    "the script starts at last": ({up(): UP, backup(): f"_x96 {nightly(2)}"}, [(1, 47.5)]),
+    "the exporter is down for a day": ({up(): "1 0x46 1x480", backup(): f"1 _x47 {nightly(1)}"}, NEVER),
+    "the machine dies": ({up(): DIES, backup(): "1 stale"}, FROM_DAY_2),
+    "it dies under another job": ({up(job="node"): DIES, backup(job="node"): "1 stale"}, FROM_DAY_2),
+    "it dies beside another": ({up(): DIES, backup(): "1 stale", up("b"): UP, backup("b"): nightly()}, FROM_DAY_2),
+    "it dies and is no target any more": ({backup(name="", job="node"): "1 stale"}, [(27.5, 168)]),
+    "the file vanishes": ({up(): UP, backup(): "1 stale"}, FROM_DAY_2),
+    "the machine moves": (
+        {up(): "1 stale", backup(): "1 stale", up("b"): "_x48 1x480", backup("b"): f"_x48 {nightly(1)}"},
+        NEVER,
+    ),
+    "the script is upgraded": ({up(): UP, backup(name=""): "1x47 stale", backup(): f"_x48 {nightly(1)}"}, NEVER),
+    "a second job fails": ({up(): UP, backup(name="dev"): nightly(), backup(): "1x528"}, FROM_DAY_2),
+    "a second job vanishes": ({up(): UP, backup(name="dev"): nightly(), backup(): "1 stale"}, [(27.5, 168)]),
+    "a second machine fails": ({up(): UP, backup(): "1x528", up("b"): UP, backup("b"): nightly()}, FROM_DAY_2),
+    "the clock was a year ahead": ({up(): UP, backup(): "31536000x528"}, ALWAYS),
+}
+"""The series, with a sample every half hour, and the first and last hours in which the alert fires.
+
+In promtool's notation, ``_`` is a missing sample, and ``1x47`` is 48 samples of 1.
+"""
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("samples", "silent_at", "firing_at"),
-    [
-        pytest.param("_x200", ["90h"], [], id="never set up"),
-        pytest.param("1x47 86400x47 172800x47", ["28h", "47h", "71h"], [], id="every night"),
-        pytest.param("1x95 172800x47", ["26h", "48h"], ["28h", "47h"], id="one night fails"),
-        pytest.param("1 stale", ["26h"], ["28h", "6d"], id="the machine dies"),
-        pytest.param("_x96 0x20", ["47h"], ["50h"], id="has never worked"),
-        pytest.param("_x96 0 0 176400x20", ["48h", "48h30m", "49h", "50h"], [], id="a slow first backup"),
-    ],
-)
-def test_the_alert_fires_while_the_backup_is_stale(
-    tmp_path: Path, samples: str, silent_at: list[str], firing_at: list[str]
-) -> None:
-    """There is a sample every half hour. In promtool's notation, ``_`` is a missing one."""
+@pytest.mark.parametrize("situation", SITUATIONS)
+def test_one_alert_fires_as_long_as_there_is_no_fresh_backup(tmp_path: Path, situation: str) -> None:
+    series, periods = SITUATIONS[situation]
     query = 'count(ALERTS{alertname="MinicloudBackupStale", alertstate="firing"})'
-    checks = [{"expr": query, "eval_time": at, "exp_samples": []} for at in silent_at]
-    checks += [{"expr": query, "eval_time": at, "exp_samples": [{"labels": "{}", "value": 1}]} for at in firing_at]
-    series = {"series": METRIC + '{job="node"}', "values": samples}
-    test = {"interval": "30m", "input_series": [series], "promql_expr_test": checks}
+    checks = []
+    for minute in range(0, 240 * 60, 30):
+        fires = any(first <= minute / 60 <= last for first, last in periods)
+        expected = [{"labels": "{}", "value": 1}] if fires else []
+        checks.append({"expr": query, "eval_time": f"{minute}m", "exp_samples": expected})
+    inputs = [{"series": name, "values": values} for name, values in series.items()]
+    test = {"interval": "30m", "input_series": inputs, "promql_expr_test": checks}
     plan = {"rule_files": [str(MONITORING / "alerts.yml")], "evaluation_interval": "30m", "tests": [test]}
     (tmp_path / "test.yml").write_text(json.dumps(plan))
     assert "SUCCESS" in promtool("test", "rules", tmp_path / "test.yml")
