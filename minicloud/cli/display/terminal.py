@@ -26,3 +26,24 @@ def width(stream: TextIO) -> int | None:
     with suppress(OSError, ValueError):
         return os.get_terminal_size(stream.fileno()).columns or DEFAULT_WIDTH
     return DEFAULT_WIDTH
+
+
+def keep_urls_whole(text: str, stream: TextIO) -> str:
+    """Begin a new line before each URL that the edge of the stream's terminal would cut in two.
+
+    The terminal wraps all other text itself, so that a command in it can be copied as one line.
+    """
+    columns = width(stream)
+    if columns is None:
+        return text
+    lines = []
+    for line in text.split("\n"):
+        first, *words = line.split(" ")
+        lines.append(first)
+        for word in words:
+            start = (len(lines[-1]) + 1) % columns
+            if "://" in word and start > 0 and start + len(word) > columns:
+                lines.append(word)
+            else:
+                lines[-1] += f" {word}"
+    return "\n".join(lines)

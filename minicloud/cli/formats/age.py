@@ -51,9 +51,5 @@ def _run(command: list[str], plain_text: BinaryIO) -> int:
         try:
             shutil.copyfileobj(process.stdout, plain_text)
             return process.wait()
-        except OSError as error:
-            raise click.ClickException(
-                f"cannot keep the decrypted text in a temporary file: {error.strerror or error}. Nothing was sent."
-            ) from None
         finally:
             process.kill()  # After an error or a signal, age is still running.

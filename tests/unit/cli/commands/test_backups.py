@@ -43,6 +43,16 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.parametrize(("name", "warns"), [("Mon.ndjson.age", True), ("MON.AGE", True), ("storage", False)])
+def test_a_name_that_suggests_encryption_gets_a_warning(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path, name: str, warns: bool
+) -> None:
+    network.serve(SERVER, COUNT, raw(200, BACKUP))
+    done = cloudctl("backup", str(tmp_path / name))
+    assert (done.status, (tmp_path / name).read_bytes()) == (0, BACKUP)
+    assert ("is not encrypted" in done.err) == warns
+
+
 def test_a_backup_replaces_the_file_only_when_it_is_complete(network: Network, cloudctl: Cloudctl, file: Path) -> None:
     network.serve(SERVER, COUNT, broken, COUNT, raw(200, DAMAGED), COUNT, raw(200, BACKUP))
     file.write_bytes(b"older")

@@ -3,9 +3,11 @@
 import io
 import json
 import re
+from contextlib import redirect_stderr
 
 import pytest
 
+from minicloud import __version__
 from tests.support.scripted_servers import Network, document, member, members
 from tests.unit.cli.bench_server import BenchServer
 from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
@@ -60,6 +62,29 @@ def test_status_at_80_columns_keeps_the_important_columns(
         "node1  Leader       40      -       127.0.0.1:9001",
         "node2  unreachable  -       -       127.0.0.1:9002  connection refused",
     ]
+
+
+@pytest.mark.parametrize("columns", range(70, 100, 5))
+@pytest.mark.parametrize("responds", [True, False])
+def test_the_edge_of_the_terminal_cuts_no_url_of_status(
+    network: Network,
+    cloudctl: Cloudctl,
+    terminal: RecordingTerminal,
+    monkeypatch: pytest.MonkeyPatch,
+    columns: int,
+    responds: bool,
+) -> None:
+    monkeypatch.setenv("COLUMNS", str(columns))
+    if responds:
+        status = document({"node_id": "node1", "state": "Follower", "version": __version__})
+        network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), status)
+    with redirect_stderr(terminal):
+        cloudctl("-s", f"{SERVER},127.0.0.1:9002,127.0.0.1:9003", "status")
+    urls = [url for line in lines(terminal) for url in re.finditer(r"\S+://\S+", line)]
+    assert any("/docs/" in url[0] for url in urls)
+    for url in urls:
+        start = url.start() % columns
+        assert start == 0 or start + len(url[0]) <= columns, url.string
 
 
 @pytest.mark.parametrize("options", [(), ("--values",)])
