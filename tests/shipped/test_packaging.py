@@ -1,6 +1,7 @@
 """Installations: the plugin, cloudctl, the dashboard and the configs work from any folder."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -123,6 +124,20 @@ READY = "curl -sS --fail-with-body --retry 60 --retry-all-errors --retry-delay 1
 READY += " --cacert prod/client/ca.pem ||"
 READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
 
+STORE_PASSWORD = "/opt/minicloud/bin/cloudctl --client prod/client put password hunter2-of-the-shop\n"
+
+AS_NODE2 = """\
+cp prod/node2/*.pem prod/node2/node.yaml /etc/minicloud
+if {check}then exit 1; fi
+cp prod/node1/*.pem prod/node1/node.yaml /etc/minicloud
+"""
+"""Runs the check while the machine has the files of another node, so only the data folder is wrong."""
+
+FIND_PASSWORD = """\
+folders=$(find /etc/minicloud* /var/lib/minicloud* /var/lib/private -maxdepth 0 2> /dev/null || true)
+echo "Files with secrets:" $(grep -rlF -e hunter2-of-the-shop -f prod/client/token $folders /dev/null)
+"""
+
 
 @pytest.mark.thorough
 @pytest.mark.systemd
@@ -133,11 +148,19 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
     shutil.copytree(source / "prod/node1", source / "node1")
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
-    steps = NEW_MACHINE + blocks["systemd"] + READY + blocks["systemd-check"]
+    steps = NEW_MACHINE + blocks["systemd"] + READY + STORE_PASSWORD + blocks["systemd-check"]
+    steps += AS_NODE2.format(check=blocks["systemd-check"]) + STORE_PASSWORD
     steps += "systemctl stop minicloud\n" + blocks["systemd-recover"]
+    steps += "cd /srv/source\nsystemctl start minicloud\n" + READY
+    steps += FIND_PASSWORD + blocks["systemd-wipe"] + FIND_PASSWORD
     output = run_with_systemd(steps, tmp_path, folders)
     assert '"ready":true' in output
-    assert "/etc/minicloud/node.yaml: the config of node node1 is valid" in output
+    assert "/etc/minicloud/node.yaml: the config of node node1 is valid\n" in output
+    assert "minicloud: warning" not in output
+    assert "belongs to node 'node1', not to 'node2'" in output
+    before_wipe, after_wipe = re.findall(r"Files with secrets:(.*)", output)
+    assert "/var/lib/private/minicloud/" in before_wipe and "/etc/minicloud/token" in before_wipe
+    assert after_wipe.strip() == ""
     assert "Nothing to do: node1 is the only voter" in output
 
 

@@ -41,6 +41,7 @@ ELSEWHERE = {
     "monitoring": "tests/shipped/containers/monitoring.py",
     "systemd": "tests/shipped/test_packaging.py",
     "systemd-check": "tests/shipped/test_packaging.py",
+    "systemd-wipe": "tests/shipped/test_packaging.py",
     "systemd-recover": "tests/shipped/test_packaging.py",
     "kubernetes": "tests/shipped/test_kubernetes.py",
     "kubernetes-update": "tests/shipped/test_kubernetes.py",

@@ -309,7 +309,13 @@ def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
 def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(
     operator: ProductionOperator,
 ) -> None:
-    assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "systemd-check", "production"}
+    assert {each.block.mark for each in document.examples(GUIDE)} == {
+        "",
+        "systemd",
+        "systemd-check",
+        "systemd-wipe",
+        "production",
+    }
     start_last_release_and_upgrade(operator)
     back_up = set_up_backups(operator)
     scrape_and_run_a_nightly_job(operator)

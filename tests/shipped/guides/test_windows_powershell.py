@@ -27,7 +27,15 @@ TRAPS = {
     "Windows lacks this program": r"(?:^|\()\s*(?:python3|openssl|printf|umask|chmod|grep|sed) ",
 }
 
-ON_LINUX_SERVERS = {"systemd", "systemd-check", "systemd-recover", "nginx", "nginx-reload", "update-nginx.sh"}
+ON_LINUX_SERVERS = {
+    "systemd",
+    "systemd-check",
+    "systemd-recover",
+    "systemd-wipe",
+    "nginx",
+    "nginx-reload",
+    "update-nginx.sh",
+}
 """The marks of blocks that do not run on the reader's computer."""
 
 EXCEPTIONS = {
