@@ -42,8 +42,11 @@ need_unpacked() {
   done
 }
 
-# Arguments: a folder, then packages.
-conda_forge() { micromamba create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "${@:2}"; }
+# Arguments: a folder, then packages. Stages that run side by side take turns, because they share
+# micromamba's cache.
+conda_forge() {
+  flock "$WORK/conda.lock" micromamba create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "${@:2}"
+}
 
 # Arguments: a name for the environment, then packages.
 need_conda() {
@@ -91,10 +94,11 @@ need_environment() { once environment new_environment; }
 # Changes with the dependencies, so that a folder that is kept gets the new ones.
 DEPENDENCIES=$(cksum setup.cfg .ci/stages.sh | cksum | cut -d ' ' -f 1)
 
-# Installs minicloud with an extra.
-need_extra() {
+# Installs both extras at once. A second installation would remove cloudctl for a moment, while
+# another stage may use it.
+need_minicloud() {
   need_environment
-  once "$1-$DEPENDENCIES" python -m pip install --no-compile -e ".[$1]"
+  once "minicloud-$DEPENDENCIES" python -m pip install --no-compile -e '.[test,lint]'
 }
 
 need_pip() {

@@ -22,6 +22,9 @@ RELEASES = {
 }
 """The commit of each release."""
 
+OLDEST_AND_NEWEST = (next(iter(RELEASES)), next(reversed(RELEASES)))
+"""Every sample has these two."""
+
 KEPT = Path(__file__).parent / "kept"
 """Has one folder for each release, with its additions to the interface and with data that it wrote."""
 

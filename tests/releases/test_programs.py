@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.releases.sources import RELEASES
+from tests.releases.sources import OLDEST_AND_NEWEST, RELEASES
 from tests.support.cluster import NAMES, cluster_in, nodes_in
 from tests.support.processes import CLOUDCTL, run
 
@@ -29,6 +29,7 @@ KEYS = 313
 """More than the first page of a listing."""
 
 
+@pytest.mark.sampled("release", always=OLDEST_AND_NEWEST)
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_python_example_of_a_readme_runs(release, source_of, tmp_path):
     (program,) = re.findall(

@@ -12,7 +12,7 @@ import pytest
 from minicloud import __version__
 from minicloud.client import Client, ClientError, LockTaken
 from tests.releases.served import cluster_of
-from tests.releases.sources import RELEASES
+from tests.releases.sources import OLDEST_AND_NEWEST, RELEASES
 from tests.support.cluster import NAMES, TIMEOUT_S, wait_for
 from tests.support.verdicts import expect_verdict, status
 from tests.support.writers import assert_nothing_lost, load_on
@@ -50,6 +50,7 @@ def assert_no_node_was_rebuilt(cluster):
     cluster.check_logs()
 
 
+@pytest.mark.sampled("release", always=OLDEST_AND_NEWEST)
 @pytest.mark.parametrize("release", RELEASES)
 def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
     with cluster_of(tmp_path, PYTHONPATH=str(source_of(release)), **SNAPSHOTS) as cluster, load_on(cluster) as load:
@@ -156,6 +157,7 @@ def test_a_cluster_of_0_4_keeps_every_version_and_then_drops_repeats_first(sourc
         assert_no_node_was_rebuilt(cluster)
 
 
+@pytest.mark.sampled("release", always=OLDEST_AND_NEWEST)
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_verdict_on_old_nodes_is_unknown_and_then_mixed_versions(release, source_of, tmp_path):
     with cluster_of(tmp_path, PYTHONPATH=str(source_of(release))) as cluster:

@@ -17,7 +17,7 @@ from tests.support.processes import TOP, run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(sys.platform != "linux", reason="the script is for Linux")]
 
-SHELL_TOOLS = "awk bash cksum cut dirname env grep id mkdir mktemp realpath rm sed tail timeout touch"
+SHELL_TOOLS = "awk bash cksum cut dirname env flock grep id mkdir mktemp nice realpath rm sed tail timeout touch"
 
 SKIPS = """
 import pytest
@@ -65,8 +65,8 @@ def gate(tmp_path):
     for name in SHELL_TOOLS.split():
         (tmp_path / "bin" / name).symlink_to(shutil.which(name))
 
-    def run_gate(*stages):
-        command, variables = ["bash", ".ci/run", *stages], {"PATH": str(tmp_path / "bin")}
+    def run_gate(*stages, **more):
+        command, variables = ["bash", ".ci/run", *stages], {"PATH": str(tmp_path / "bin"), **more}
         return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
 
     return run_gate
@@ -93,6 +93,39 @@ def test_a_stage_ends_at_its_first_error_and_the_next_one_runs(gate, tmp_path):
     assert [found[stage] for stage in ("lint", "seeds", "quick")] == ["failed", "passed", "not run"]
     assert done.stdout.splitlines()[-1].startswith("3 passed, 1 failed, 2 skipped")
     assert (done.returncode, gate("seeds").returncode, gate("sedes").returncode) == (1, 0, 2)
+
+
+def replace_stages(gate, tmp_path, body):
+    """Give all stages this body."""
+    names = list(results(gate("lint").stdout))
+    with (tmp_path / ".ci/stages.sh").open("a") as stages:
+        stages.writelines(f"stage_{name.replace('-', '_')}() {{ {body}; }}\n" for name in names)
+
+
+@pytest.mark.parametrize("failing", ["quick", "lowest", "lint"])
+def test_each_default_stage_runs_once_and_its_failure_counts(gate, tmp_path, failing):
+    replace_stages(gate, tmp_path, f'echo "$STAGE" >>ran; [ "$STAGE" != {failing} ]')
+    done = gate()
+    assert sorted((tmp_path / "ran").read_text().split()) == sorted(gate("list").stdout.split())
+    assert [stage for stage, result in results(done.stdout).items() if result == "failed"] == [failing]
+    assert done.returncode == 1
+
+
+def test_the_commit_chooses_the_sample_of_the_default_stages(gate, tmp_path):
+    replace_stages(gate, tmp_path, 'echo "has sample $SAMPLE"')
+    git = tmp_path / "bin/git"
+    git.write_text("#!/bin/sh\necho 00000ff123456789\n")
+    git.chmod(0o755)
+
+    def samples(*stages, **variables):
+        return set(re.findall(r"has sample (\w+)", gate(*stages, **variables).stdout))
+
+    assert samples() == samples("memory") == {"255"}
+    assert "MINICLOUD_SAMPLE=255 .ci/run memory" in (tmp_path / ".ci/logs/memory.log").read_text()
+    assert samples("memory", MINICLOUD_SAMPLE="7") == {"7"}
+    assert samples("memory", MINICLOUD_SAMPLE="all") == {"all"}
+    assert samples("all", MINICLOUD_SAMPLE="7") == samples("planted") == {"all"}
+    assert gate("memory", MINICLOUD_SAMPLE="most").returncode == 2
 
 
 def test_the_script_runs_in_a_checkout_that_asks_for_crlf(gate, tmp_path):

@@ -33,6 +33,7 @@ def run(what, **options):
 
 
 @pytest.mark.thorough(but_first=2)
+@pytest.mark.sampled("nodes")
 @pytest.mark.parametrize("nodes", [1, 3, 2, 4, 5, 7])
 def test_all_invariants_hold_in_clusters_of_every_size(nodes, thorough):
     totals = run(campaign(8 if thorough else 4, nodes=(nodes,)))

@@ -14,7 +14,7 @@ from tests.dashboard.real_node import labelled, until_diff
 from tests.dashboard.services_page import FAILED, ServicesPage, record, record_key
 from tests.surroundings.places import SURROUNDINGS, Place, two_clusters_by_options
 
-pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("dashboard")]
+pytestmark = [pytest.mark.thorough, pytest.mark.sampled("place"), pytest.mark.xdist_group("dashboard")]
 
 IN_A_BROWSER = [each for each in SURROUNDINGS if each is not two_clusters_by_options]
 """A browser has no command line, so both kinds of two clusters are the same to it."""

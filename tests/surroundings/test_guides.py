@@ -43,6 +43,7 @@ def test_the_plain_cluster_gives_the_outputs_of_the_guide(guide: str, usual_outc
             assert matches(shown, usual.printed), f"{example.place}:\n{usual.printed}"
 
 
+@pytest.mark.sampled("surroundings")
 @pytest.mark.parametrize("surroundings", SURROUNDINGS)
 @pytest.mark.parametrize("guide", EACH_GUIDE)
 def test_every_example_has_its_usual_outcome(guide: str, surroundings: Surroundings, usual_outcomes, tmp_path) -> None:

@@ -126,6 +126,7 @@ def test_gunicorn_behind_nginx_fails_no_request(tmp_path: Path) -> None:
     assert set(pools) == {5, 6}
 
 
+@pytest.mark.sampled("surroundings")
 @pytest.mark.parametrize("surroundings", SURROUNDINGS)
 def test_two_of_three_serve_through_a_typo(surroundings: Surroundings, tmp_path: Path) -> None:
     with surroundings(tmp_path) as place:

@@ -16,6 +16,7 @@ def test_tls_accepts_and_refuses_what_the_table_says(tmp_path, role):
 
 
 @pytest.mark.thorough
+@pytest.mark.sampled("role")
 @pytest.mark.parametrize("role", ROLES_OF_0_6)
 def test_release_0_6_differs_only_where_the_table_says(tmp_path, source_of, role):
     check_table(source_of("0.6"), role, tmp_path, is_0_6=True)

@@ -209,6 +209,7 @@ class Chaos:
 
 
 @pytest.mark.thorough(but_first=1)
+@pytest.mark.sampled("first_seed", keep=3)
 @pytest.mark.parametrize("first_seed", range(0, SEEDS, SEEDS_PER_TEST))
 def test_random_runs_violate_no_safety_property_and_recover(first_seed: int) -> None:
     """Paper, figure 3 and section 5.6; thesis, section 6.4."""

@@ -64,6 +64,7 @@ def _assert_continues(pair: ModelledStorage, survivor: MemoryFiles) -> None:
 
 
 @pytest.mark.thorough
+@pytest.mark.sampled("script", keep=2)
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_a_crash_during_recovery_changes_nothing(script, steps):
     random = Random(7)

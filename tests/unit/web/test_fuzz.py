@@ -84,7 +84,12 @@ def test_mutated_requests_cause_no_internal_error(logged, seed):
         check(world, connection, logged)
 
 
-@settings(derandomize=True)
+# A sample would never reach the later ones of these fixed examples, so it runs them all.
+is_sampled = settings.default is settings.get_profile("sampled")
+same_examples = settings(settings.get_profile("thorough") if is_sampled else settings.default, derandomize=True)
+
+
+@same_examples
 @given(path=st.binary(max_size=60), query=st.binary(max_size=40))
 def test_any_target_gets_a_valid_response(path, query):
     world = ScriptedWorld()
@@ -96,7 +101,7 @@ def test_any_target_gets_a_valid_response(path, query):
         assert response.problem
 
 
-@settings(derandomize=True)
+@same_examples
 @given(
     name=st.sampled_from(["prefix", "start", "limit", "cursor", "count", "keys_only", "consistency", "timeout"]),
     value=st.binary(max_size=40),
@@ -110,7 +115,7 @@ def test_any_parameter_of_a_listing_gets_a_valid_response(name, value):
         assert response.problem
 
 
-@settings(derandomize=True)
+@same_examples
 @given(
     name=st.sampled_from(["If-Match", "If-None-Match", "Origin", "Authorization", "X-Request-ID", "Expect", "Accept"]),
     value=st.text(st.characters(max_codepoint=255, exclude_characters="\x00\r\n"), max_size=30),

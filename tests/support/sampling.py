@@ -1,0 +1,47 @@
+"""Chooses the cases that run with ``--sample NUMBER``.
+
+A test that repeats one check over many values of a parameter can be marked like this:
+
+    @pytest.mark.sampled("release", keep=1, always=("0.1", "0.9"))
+
+It then runs with the values in ``always``, and with ``keep`` of the others. The number chooses
+those, and consecutive numbers take turns through all of them. A test without the mark always runs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+
+import pytest
+
+
+def outside_sample(items: list[pytest.Item], sample: int) -> Iterator[pytest.Item]:
+    """Yield the cases that this sample leaves out."""
+    cases_of_test = defaultdict(list)
+    for item in items:
+        if item.get_closest_marker("sampled") is not None:
+            cases_of_test[item.parent, item.originalname].append(item)
+    for cases in cases_of_test.values():
+        mark = cases[0].get_closest_marker("sampled")
+        yield from _left_out(cases, sample, *mark.args, **mark.kwargs)
+
+
+def _left_out(
+    cases: list[pytest.Item], sample: int, parameter: str, *, keep: int = 1, always: Collection[object] = ()
+) -> Iterator[pytest.Item]:
+    """Yield the cases of one test that are left out.
+
+    If the test has further parameters, all their combinations run, and each begins at another
+    value. For example, each guide runs in one surrounding, and the next guide in the next one.
+    """
+    rows = defaultdict(list)
+    for case in cases:
+        values = dict(case.callspec.params)
+        if values.pop(parameter) not in always:
+            rows[repr(values)].append(case)
+    for turn, row in enumerate(rows.values(), start=sample):
+        step = math.ceil(len(row) / keep)
+        chosen = row[turn % step :: step]
+        yield from (case for case in row if case not in chosen)
