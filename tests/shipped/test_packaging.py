@@ -124,7 +124,7 @@ READY = "curl -sS --fail-with-body --retry 60 --retry-all-errors --retry-delay 1
 READY += " --cacert prod/client/ca.pem ||"
 READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
 
-STORE_PASSWORD = "/opt/minicloud/bin/cloudctl --client prod/client put password hunter2-of-the-shop\n"
+STORE_PASSWORD = "/opt/minicloud/bin/cloudctl --client prod/client put password-of-the-shop hunter2\n"
 
 AS_NODE2 = """\
 cp prod/node2/*.pem prod/node2/node.yaml /etc/minicloud
@@ -135,8 +135,9 @@ cp prod/node1/*.pem prod/node1/node.yaml /etc/minicloud
 
 FIND_PASSWORD = """\
 folders=$(find /etc/minicloud* /var/lib/minicloud* /var/lib/private -maxdepth 0 2> /dev/null || true)
-echo "Files with secrets:" $(grep -rlF -e hunter2-of-the-shop -f prod/client/token $folders /dev/null)
+echo "Files with secrets:" $(grep -rlF -e password-of-the-shop -f prod/client/token $folders /dev/null)
 """
+"""Looks for the token, and for the password's key, because the log has values in base64."""
 
 
 @pytest.mark.thorough

@@ -324,7 +324,7 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and
     hosts = change(operator)
 
     operator.run(back_up)
-    assert f": {7 + len(KEYS) + 1} keys" in operator.follow("--verify"), (
+    assert f": {7 + len(KEYS) + 1} keys and 3 tokens" in operator.follow("--verify"), (
         "the operator's keys, the applications', and the lock"
     )
     practise(operator)
