@@ -15,9 +15,11 @@ from urllib.request import url2pathname
 
 import pytest
 
+from minicloud import __version__
 from tests.support.cluster import Cluster, nodes_in
 from tests.support.doc_links import check_links_to_the_docs
 from tests.support.document import anchors, examples
+from tests.support.git import git
 from tests.support.processes import START_LIMIT_S, TOP
 from tests.support.terminal import run_with_systemd
 
@@ -163,6 +165,49 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     assert "/var/lib/private/minicloud/" in before_wipe and "/etc/minicloud/token" in before_wipe
     assert after_wipe.strip() == ""
     assert "Nothing to do: node1 is the only voter" in output
+
+
+WITH_REPOSITORY = """\
+mkdir /srv/packages
+ln -s /mnt/packages/* /srv/packages
+rm -f /srv/packages/minicloud-*
+export PYTHONPATH=/srv/packages
+git config --system safe.directory '*'
+REPOSITORY=file:///mnt/repository COMMIT=newest
+"""
+"""Hides the borrowed environment's own minicloud. pip would otherwise remove that instead of the one in /opt."""
+
+SHOW_STATE = """\
+node() { curl -sS --cacert prod/client/ca.pem --oauth2-bearer "$(cat prod/client/token)" "https://10.0.0.1:9001$1"; }
+echo "State:" "$(node /raft/status | grep -o '"version":"[^"]*"')" "$(node /kv/password)"
+"""
+
+
+def repository_with_releases(folder: Path, source: Path) -> Path:
+    """Return a repository with the history of this checkout. Its branch ``newest`` has the files of ``source``."""
+    git("clone", "--bare", TOP, folder)
+    git("--git-dir", folder, "symbolic-ref", "HEAD", "refs/heads/newest")
+    for command in (("add", "--all"), ("commit", "--message", "All files")):
+        git("--git-dir", folder, "--work-tree", source, *command)
+    return folder
+
+
+@pytest.mark.thorough
+@pytest.mark.systemd
+def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source: Path, tmp_path: Path) -> None:
+    in_production = examples("docs/production.md")
+    blocks = {found.block.mark: found.block.text for found in in_production}
+    repository = repository_with_releases(tmp_path / "repository", source)
+    init = in_production[0].block.text
+    subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
+    shutil.copytree(source / "prod/node1", source / "node1")
+    folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
+    steps = NEW_MACHINE + WITH_REPOSITORY + blocks["systemd"] + READY + STORE_PASSWORD
+    for change in ("systemd-downgrade", "systemd-upgrade"):
+        steps += blocks[change] + READY + SHOW_STATE
+    output = run_with_systemd(steps, tmp_path, folders | {"repository": repository})
+    states = re.findall(r'State: "version":"(.*)" (.*)', output)
+    assert states == [("0.9.0", "hunter2-of-the-shop"), (__version__, "hunter2-of-the-shop")]
 
 
 SHOP_UNDER_SYSTEMD = """\

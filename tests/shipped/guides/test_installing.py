@@ -13,8 +13,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.releases.sources import RELEASES
 from tests.support.dev_process import READY_LIMIT_S, dev_in
 from tests.support.document import examples
+from tests.support.git import git
 from tests.support.plain_http import ask_once
 from tests.support.ports import free_range
 from tests.support.processes import POWERSHELL, TOP, environment
@@ -50,13 +52,6 @@ def run(command: list[str], folder: Path, variables: dict[str, str]) -> str:
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
-
-
-def git(*arguments: str | Path) -> None:
-    """Run git without the user's settings, and outside the repository of a hook that may have started the tests."""
-    variables = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
-    author = ("-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "safe.directory=*")
-    run(["git", *author, *map(str, arguments)], TOP, variables | {"GIT_CONFIG_GLOBAL": os.devnull})
 
 
 @pytest.fixture(scope="module")
@@ -130,3 +125,18 @@ def test_a_cluster_runs_without_a_checkout(
     (elsewhere / "twisted.py").write_text("raise SystemExit('a file of the user was imported')")
     port = free_range()
     check_cluster(elsewhere, [str(scripts / "cloudctl"), "dev", "--port", str(port)], port, offline(scripts))
+
+
+def test_the_table_has_the_commit_of_each_release() -> None:
+    guide = (TOP / "docs/installing.md").read_text(encoding="utf-8")
+    assert re.findall(r"^\| ([\d.]+) \| `(\w+)` \|$", guide, re.MULTILINE) == list(reversed(RELEASES.items()))
+
+
+def test_a_release_is_installed_by_its_commit(tmp_path: Path) -> None:
+    command = in_shell("sh", "release")
+    (release,) = [release for release, commit in RELEASES.items() if commit in command[-1]]
+    git("clone", "--bare", TOP, tmp_path / "repository")
+    scripts = tmp_path / "environment" / "bin"
+    venv.create(scripts.parent, with_pip=True, symlinks=True)
+    run(command, tmp_path, offline(scripts, REPOSITORY=(tmp_path / "repository").as_uri()))
+    assert run([str(scripts / "cloudctl"), "--version"], tmp_path, offline(scripts)) == f"cloudctl {release}.0\n"

@@ -31,6 +31,8 @@ ON_LINUX_SERVERS = {
     "systemd",
     "systemd-check",
     "systemd-recover",
+    "systemd-upgrade",
+    "systemd-downgrade",
     "systemd-wipe",
     "nginx",
     "nginx-reload",
