@@ -95,6 +95,9 @@ class HistoryModel:
         self.author: Author | None = None
         """For the records of the current entry."""
         self.rules: dict[str, RetentionRule] = {}
+        self.highest_time_ms = 0
+        self.have_times_fallen = False
+        """Whether any entry has an earlier time than an entry before it."""
         self._stamp = Stamped(None, 0)
         self._limit_bytes = recording.MAX_HISTORY_BYTES
         self._clock_ms = 0
@@ -116,6 +119,8 @@ class HistoryModel:
         self._unread.append(revision)
         if stamped is not None:
             self._stamp = stamped
+            self.have_times_fallen |= stamped.time_ms < self.highest_time_ms
+            self.highest_time_ms = max(self.highest_time_ms, stamped.time_ms)
             self._limit_bytes = stamped.limit_bytes or self._limit_bytes
             self.format = max(self.format, stamped.format)
             if stamped.elapsed_ms and self.is_on:

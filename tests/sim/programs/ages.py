@@ -1,13 +1,18 @@
-"""What an age such as ``300ms`` may mean. The node that gets the request subtracts it from its own clock."""
+"""What an age such as ``300ms`` may mean. It is counted on the leader's clock, which a follower knows roughly."""
 
 from __future__ import annotations
 
 from math import inf
 from typing import NamedTuple
 
-from tests.sim.programs.program import MethodCall, Program
+from minicloud.client import ErrorResponse
+from minicloud.kv.history.versions import CLOCK_TOLERANCE_MS
+from tests.sim.programs.program import HAS_REASON, MethodCall, Program, expect
 
 AGES_MS = (20, 100, 300, 1000)
+
+WRONG_CLOCK = "bad_parameter"
+"""The code of the refusal of an age. See ``Age.check_refusal``."""
 
 
 class TimeSpan(NamedTuple):
@@ -37,6 +42,15 @@ class Age:
         slowest_s = 0.0 if started else self._slowest_s  # A clock begins anew when its machine boots.
         fastest_s = max((process.wall_s() for process in self._running + started), default=inf)
         return TimeSpan(slowest_s * 1000 - self._age_ms - 1, fastest_s * 1000 - self._age_ms)
+
+    def check_refusal(self, call: MethodCall) -> None:
+        """Check that the age was refused only if the times have fallen, or a clock is behind them."""
+        if isinstance(call.error, ErrorResponse) and call.error.problem.code == WRONG_CLOCK:
+            history = self._program.log.model.history
+            slowest_ms = self.times().earliest_ms + self._age_ms
+            is_behind = history.highest_time_ms > slowest_ms + CLOCK_TOLERANCE_MS
+            expect(call, "give a revision" in call.error.problem.detail, True, HAS_REASON)
+            expect(call, history.have_times_fallen or is_behind, True, HAS_REASON)
 
     def revisions(self, call: MethodCall, prefix: str) -> range:
         """Return the revisions that it may have meant for the keys with a prefix."""

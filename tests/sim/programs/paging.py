@@ -8,7 +8,7 @@ from math import inf
 from typing import Any
 
 from minicloud.client import NotKept
-from tests.sim.programs.ages import Age, TimeSpan
+from tests.sim.programs.ages import WRONG_CLOCK, Age, TimeSpan
 from tests.sim.programs.history import TRUE_HISTORY
 from tests.sim.programs.log import permanent_values_of
 from tests.sim.programs.program import PREFIX, MethodCall, Program, expect
@@ -41,7 +41,11 @@ async def read_history_pages(program: Program) -> None:
     by = random.choice((None, None, random.choice(program.fleet.hosts).node_id))
     since = after if age is None else str(age)
     fetch = partial(program.kv.history_page, prefix=PREFIX, since=since, by=by, limit=PAGE_ITEMS)
-    first = await program.call(f"history since {since} by {by}", fetch())
+    first = await program.call(
+        f"history since {since} by {by}", fetch(), refusals=() if age is None else (WRONG_CLOCK,)
+    )
+    if age is not None:
+        age.check_refusal(first)
     times = _ALL_TIMES if age is None else age.times()
     calls = await _all_pages(program, first, fetch)
     if calls[-1].has_failed or program.log.has_restore_after(first.began):
@@ -74,7 +78,8 @@ async def read_at_age(program: Program) -> None:
     """List the keys as they were some time ago."""
     age = Age(program)
     fetch = partial(program.kv.page, PREFIX, at=str(age), limit=PAGE_ITEMS)
-    first = await program.call(f"list at {age}", fetch(), refusals=(NotKept,))
+    first = await program.call(f"list at {age}", fetch(), refusals=(NotKept, WRONG_CLOCK))
+    age.check_refusal(first)
     revisions = age.revisions(first, PREFIX)
     calls = await _all_pages(program, first, fetch)
     model = program.log.model
