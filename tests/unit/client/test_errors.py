@@ -50,8 +50,15 @@ def through_pickle(error):
 
 
 def through_json(error):
-    """Do what Celery's result backends do."""
-    return type(error)(*json.loads(json.dumps(error.args)))
+    """Do what Celery's result backends do: send each argument as JSON, or else its repr."""
+
+    def sent(argument):
+        try:
+            return json.loads(json.dumps(argument))
+        except TypeError:
+            return repr(argument)
+
+    return type(error)(*map(sent, error.args))
 
 
 def content(error):
@@ -69,11 +76,17 @@ def test_an_error_keeps_its_message_and_its_fields(send):
         assert content(send(error)) == content(error)
 
 
+def test_args_has_the_fields_themselves():
+    assert errors.Conflict(SERVER, PROBLEM).args == (SERVER, PROBLEM)
+    assert errors.Unavailable(ATTEMPTS, timed_out=True).args == (ATTEMPTS, True)
+    assert errors.LockLost("it has expired").args == ("it has expired", None)
+
+
 def test_the_repr_of_a_missing_key_names_it():
     assert repr(missing_key()) == """NotFound("'db/host': The detail.")"""
 
 
-@pytest.mark.parametrize("text", ["the cluster is down", "42", '{"a": 1}', '["a"]'])
+@pytest.mark.parametrize("text", ["the cluster is down", "42", "ProblemDetails(", "(FailedAttempt(server=f()),)"])
 def test_an_error_can_be_built_from_a_text(text):
     for kind in CLASSES:
         expected = f"another client holds the lock {text!r}" if kind is errors.LockTaken else text
