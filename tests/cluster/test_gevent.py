@@ -132,6 +132,19 @@ with kv.lock("app/lock", ttl=6) as lock, kv.lease(ttl=6) as lease:
 """)
 
 
+def test_a_greenlet_that_waits_for_the_loss_of_a_lease_returns_in_the_child_once_it_is_lost(run):
+    run("""
+def child():
+    assert waiter.get() == (True, True)
+
+with kv.lease(ttl=3) as lease:
+    waiter = gevent.spawn(lambda: (lease.wait_lost(), lease.is_lost))
+    time.sleep(0.05)
+    join(fork(child))
+    assert not waiter.ready()
+""")
+
+
 def test_only_the_parent_gets_a_lock_for_which_a_greenlet_was_waiting(run):
     run("""
 def wait_for_lock():

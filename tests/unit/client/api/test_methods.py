@@ -2,6 +2,7 @@
 
 import inspect
 import pydoc
+from typing import get_type_hints
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -29,6 +30,12 @@ def test_help_shows_the_real_arguments(kind):
     assert "*arg" not in shown and "**" not in shown
     assert inspect.signature(kind).parameters == inspect.signature(kind.from_env).parameters
     assert "servers" in inspect.signature(kind).parameters
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_the_annotations_can_be_evaluated(kind):
+    hints = {name: get_type_hints(method) for name, method in methods(kind).items()}
+    assert hints["put"]["return"].__name__ == "PutResult"
 
 
 def test_a_mock_of_the_blocking_client_has_no_coroutines():
