@@ -51,6 +51,14 @@ class _LoopSafeGenerator(AsyncGenerator[_Item, None]):
         self._has_ended = False
         """Whether the reader has closed the generator, or has seen its end or its error."""
 
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """Pass ``inspect.isasyncgen``, with which frameworks decide to stream a response."""
+        return AsyncGeneratorType
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._items, name)
+
     async def asend(self, value: None) -> _Item:
         if self._items.ag_frame is None and not self._has_ended:
             raise ClientClosed("this iteration was cut off by a cancellation, or by the end of its event loop")

@@ -2,7 +2,9 @@
 
 import ast
 import asyncio
+import inspect
 import json
+from contextlib import aclosing, closing
 from pathlib import Path
 
 import httpx
@@ -44,6 +46,8 @@ def transport(requests):
         if request.url.path == "/watch":
             after = int(request.headers.get("Last-Event-ID", 0))
             return httpx.Response(200, stream=Events(after), headers={"Content-Type": "text/event-stream"})
+        if request.headers.get("Accept") == "application/x-ndjson":
+            return httpx.Response(200, stream=Events(0))
         number = int(request.url.params.get("cursor", 1))
         item = {
             "key": f"k{number}",
@@ -89,6 +93,25 @@ def test_an_asynchronous_listing_raises_after_the_end_of_its_loop(transport):
     assert asyncio.run(anext(items)).key == "k1"
     with pytest.raises(ClientClosed, match="event loop"):
         asyncio.run(anext(items))
+
+
+def test_an_asynchronous_export_raises_after_its_loop_was_only_closed(transport):
+    """Unlike ``asyncio.run``, this leaves the generators open, and the connection unusable."""
+    pieces = AsyncClient(transport=transport).export()
+    with closing(asyncio.new_event_loop()) as loop:
+        assert loop.run_until_complete(anext(pieces))
+    with pytest.raises(ClientClosed, match="event loop"):
+        asyncio.run(anext(pieces))
+
+
+def test_an_asynchronous_listing_works_like_any_async_generator(transport):
+    async def read_one():
+        async with aclosing(AsyncClient(transport=transport).list()) as items:
+            assert inspect.isasyncgen(items) and not items.ag_running
+            assert (await items.asend(None)).key == "k1"
+        assert await anext(items, None) is None
+
+    asyncio.run(read_one())
 
 
 def test_an_asynchronous_listing_that_has_ended_stays_at_its_end(transport):
