@@ -109,7 +109,8 @@ def _parameters(function: object) -> Iterator[str]:
     named = [each for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
     yield f"needs ({', '.join(each.name for each in named if each.default is each.empty)})"
     for place, each in enumerate(named, start=1):
-        yield f"takes {each.name}"
+        if each.kind is not each.POSITIONAL_ONLY:
+            yield f"takes {each.name}"
         if each.kind is not each.KEYWORD_ONLY:
             yield f"takes {each.name} as argument {place}"
 

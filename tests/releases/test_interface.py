@@ -55,6 +55,25 @@ def test_an_argument_may_get_a_default_but_not_lose_it():
     assert broken({"f needs (a)", "g needs ()"}, {"f needs (a, b)"}) == ["f needs (a)", "g needs ()"]
 
 
+@pytest.mark.parametrize(
+    ("method", "is_broken"),
+    [
+        (lambda self, key, value=b"", ttl=None: None, False),
+        (lambda self, key: None, True),
+        (lambda self, key, data=b"": None, True),
+        (lambda self, value, key: None, True),
+        (lambda self, key, *, value: None, True),
+        (lambda self, key, value, /: None, True),
+        (lambda self, key, value, ttl: None, True),
+    ],
+)
+def test_an_argument_that_is_removed_renamed_moved_or_newly_needed_is_a_break(method, is_broken):
+    before, today = (
+        set(promises_of("Client", type("Client", (), {"put": put}))) for put in (lambda self, key, value: None, method)
+    )
+    assert bool(broken(before, today)) is is_broken
+
+
 def test_names_parameters_flags_exit_codes_and_settings_of_the_first_release_stay():
     missing = broken(promised("0.1", "declared.txt"), as_in_first_release())
     assert sorted(line for line in missing if not BUILDS_ERRORS.match(line)) == []

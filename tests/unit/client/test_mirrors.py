@@ -2,13 +2,16 @@
 
 import json
 import logging
+import time
 from itertools import count
 
 import pytest
 from twisted.internet.defer import Deferred
+from twisted.internet.selectreactor import SelectReactor
 
-from minicloud.client import InvalidResponse, Unauthorized, Unavailable
+from minicloud.client import InvalidResponse, TwistedClient, Unauthorized, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
+from minicloud.client.runtime import Runtime
 from minicloud.client.streams.mirror_feed import QUIET_S
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
 from tests.support.scripted_servers import document, problem, raw, silence, synced
@@ -195,6 +198,25 @@ def test_a_heartbeat_that_was_long_on_its_way_does_not_make_it_current(network, 
     assert settings.is_stale
     node.send(timed_heartbeat(STALE_AFTER_S, 2))
     assert not settings.is_stale
+
+
+@pytest.mark.parametrize("step_s", [-3600, 3600])
+def test_a_step_of_the_wall_clock_does_not_change_when_it_is_stale(network, node, step_s):
+    """A real reactor's time is the wall clock."""
+    passed_s = 0
+    reactor = SelectReactor()
+    mirror = TwistedClient(A, reactor=reactor, agent=network.agent(), runtime=Runtime(now=lambda: passed_s)).mirror()
+    try:
+        beginning = network.start(mirror.start())
+        node.send(synced(2))
+        network.result(beginning)
+        reactor.seconds = lambda: time.time() + step_s
+        assert not mirror.is_stale
+        passed_s = STALE_AFTER_S
+        assert mirror.is_stale
+        network.result(mirror.close())
+    finally:
+        reactor.waker.connectionLost(None)
 
 
 def test_a_node_whose_clock_is_slightly_slow_keeps_it_current(network, node, settings):
