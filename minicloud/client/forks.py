@@ -107,5 +107,5 @@ def _replace_sockets() -> None:
                     os.dup2(dead.fileno(), descriptor, inheritable=False)
 
 
-if _CAN_FORK:
+if hasattr(os, "register_at_fork"):  # mypy does not see this through _CAN_FORK.
     os.register_at_fork(after_in_child=_replace_sockets)
