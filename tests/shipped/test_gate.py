@@ -34,6 +34,23 @@ def test_inside(): pytest.skip("nginx is not installed")
 def test_expected(): assert False
 """
 
+OUTCOMES = """
+import pytest
+
+@pytest.fixture
+def bad_setup(): raise ValueError
+
+@pytest.fixture(scope="module")
+def bad_teardown():
+    yield
+    raise ValueError
+
+def test_passes(): ...
+def test_fails(): assert False
+def test_setup(bad_setup): ...
+def test_teardown(bad_teardown): ...
+"""
+
 MIXED = """
 import pytest
 
@@ -239,6 +256,15 @@ def test_the_number_of_cores_respects_the_limit_of_a_container(groups, files, ex
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     assert cores(tmp_path) == expected
+
+
+@pytest.mark.parametrize("options", ["-n 0", "-n 1"])
+def test_a_failure_in_any_phase_is_reported(options, tmp_path):
+    (tmp_path / "test_outcomes.py").write_text(OUTCOMES + SKIPS)
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "xdist", "-p", "tests.conftest", "--no-skips"]
+    done = run(tmp_path, command, *options.split(), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+    assert done.returncode == 1
+    assert done.stdout.splitlines()[-1].startswith("3 failed, 2 passed, 1 skipped, 3 errors"), done.stdout
 
 
 def test_only_the_platform_is_a_reason_to_skip(tmp_path):
