@@ -10,8 +10,8 @@ leader notices when a member comes back with a different folder.
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Coroutine
-from functools import partial
 from typing import Any, Literal, TypeAlias
 
 from attrs import evolve, frozen
@@ -78,6 +78,16 @@ ConfigurationChange = Callable[[Configuration], Configuration | None]
 _log = Logger()
 
 
+class _Liveness(enum.Enum):
+    """What the leader knows about the node that uses a member's configured data folder."""
+
+    RUNNING = "running"
+    """The node has a link to us, or has responded recently."""
+    SILENT = "silent"
+    UNKNOWN = "unknown"
+    """A new leader is still waiting for the first response, for at most an election timeout."""
+
+
 class Membership:
     """Changes the configuration on the leader, one change at a time."""
 
@@ -142,14 +152,15 @@ class Membership:
             request.node_id, request.raft_addr, request.http_addr, Suffrage.LEARNER, instance_id=request.instance_id
         )
         self._check_restriction(self._raft.log.configuration, request)
-        if self._replaces_data(member):
+        if self._replaced_by(member) is not None:
             if member.node_id == self._node_id:
                 self._driver.links.record_refusal(member.node_id)
                 raise ChangeRejected(
                     f"The leader already has the id {member.node_id}. Start the new node with another node_id.",
                     id_in_use=True,
                 )
-            await self._until_silent(member, min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S))
+            until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
+            await self._until_old_instance_is_silent(member, until_s)
         before = self._raft.log.configuration.get(member.node_id)
         await self._change(lambda old: self._with_joiner(old, member, request), deadline_s)
         after = self._raft.log.configuration.get(member.node_id)
@@ -206,28 +217,28 @@ class Membership:
         crash in between could leave the cluster without the member, and with no record of whether
         the member may vote.
         """
-        if self._is_running(present) is not False:
+        if self._liveness(present) is not _Liveness.SILENT:
             raise ChangePending  # the old instance came back while we waited for an earlier change
         if wanted.raft_addr != present.raft_addr:
             _check_address(old, wanted)
         instance_id = wanted.instance_id or self._wrong_instances[wanted.node_id]
         return self._removal(old, wanted.node_id, force=False).with_member(evolve(wanted, instance_id=instance_id))
 
-    def _is_running(self, member: Member) -> bool | None:
-        """Return whether a node is running with the member's configured data folder.
+    def _liveness(self, member: Member) -> _Liveness:
+        """Return whether a node is running with the member's configured data folder."""
+        if self._driver.links.process_of(member) is not None:
+            return _Liveness.RUNNING
+        is_healthy = self._raft.is_healthy(member.node_id)
+        if is_healthy is None:
+            return _Liveness.UNKNOWN
+        return _Liveness.RUNNING if is_healthy else _Liveness.SILENT
 
-        That is the case if it has a link to us, or has responded recently. Returns None if this is
-        not known yet.
-        """
-        return self._driver.links.process_of(member) is not None or self._raft.is_healthy(member.node_id)
+    async def _until_old_instance_is_silent(self, joiner: Member, until_s: float) -> None:
+        """Wait until the member's old instance stops responding.
 
-    async def _until_silent(self, member: Member, until_s: float) -> None:
-        """Wait until the member's old instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
-
-        The old instance is the node whose instance id is in the configuration. The join request may be outdated, so it must not
-        replace an instance that is still running.
-
-        A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
+        The old instance is the node whose instance id is in the configuration. The join request may
+        be outdated, so it must not replace an instance that is still running. Raises ChangeRejected
+        if the old instance still responds at ``until_s``.
 
         A link may stay open after its process has died, so an open link does not prove that the old
         instance runs. The error therefore has ``id_in_use`` set only if the old instance has
@@ -235,26 +246,29 @@ class Membership:
         """
         network = self._driver.network
         assert network is not None, "a leader always has a network"
-        has_outlived = partial(network.has_outlived, member.node_id, member.instance_id)
-        has_outlived()
-        while (present := self._raft.log.configuration.get(member.node_id)) and self._is_new_data(present, member):
+        network.ask_if_running(joiner.node_id, joiner.instance_id)
+        while old_instance := self._replaced_by(joiner):
             self._check_leads()
-            responds = self._is_running(present)
-            if responds is False:
+            liveness = self._liveness(old_instance)
+            if liveness is _Liveness.SILENT:
                 break
-            if responds and self._reactor.seconds() >= until_s:
-                self._driver.links.record_refusal(present.node_id)
+            if liveness is _Liveness.RUNNING and self._reactor.seconds() >= until_s:
+                self._driver.links.record_refusal(joiner.node_id)
+                id_in_use = False
+                if joiner.instance_id:
+                    id_in_use = network.has_outlived(joiner.node_id, joiner.instance_id)
+                    network.ask_if_running(joiner.node_id, joiner.instance_id)  # for the joiner's next request
                 raise ChangeRejected(
-                    f"{member.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
-                    id_in_use=bool(member.instance_id) and has_outlived(),
+                    f"{joiner.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
+                    id_in_use=id_in_use,
                 )
             await self._pause()
         self._check_leads()
 
-    def _replaces_data(self, member: Member) -> bool:
-        """Return whether the node is already a member, but with a different data folder."""
-        present = self._raft.log.configuration.get(member.node_id)
-        return present is not None and self._is_new_data(present, member)
+    def _replaced_by(self, joiner: Member) -> Member | None:
+        """Return the member that has the joiner's node id but another data folder, or None."""
+        present = self._raft.log.configuration.get(joiner.node_id)
+        return present if present is not None and self._is_new_data(present, joiner) else None
 
     def _is_new_data(self, present: Member, wanted: Member) -> bool:
         """Return whether the node's data folder differs from the one in the configuration."""
