@@ -1,8 +1,4 @@
-"""Membership changes and leadership transfers (thesis, chapters 3 and 4).
-
-This module also records the new addresses of members that have moved. It must tell a moved member
-from a *clone*: a second node that was started from a copy of the member's data folder, and runs at
-the same time as the original.
+"""Decides how the configuration changes when nodes join, move or are removed (thesis, chapter 4).
 
 Each data folder has a random *instance id*. The configuration lists it for each member, so the
 leader notices when a member comes back with a different folder.
@@ -12,9 +8,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Coroutine
-from typing import Any, Literal, TypeAlias
+from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
@@ -22,58 +18,17 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.common.limits import MAX_MEMBERS
+from minicloud.node.configuration_changes import CHANGE_TIMEOUT_S, ConfigurationChanges, check_leads
 from minicloud.node.driver import Driver
-from minicloud.node.errors import (
-    ChangeInProgress,
-    ChangeRejected,
-    NodeStopping,
-    NotLeader,
-    ProposalLost,
-    ProposalUnresolved,
-    QuorumAtRisk,
-    ReadTimeout,
-    Suspended,
-    TransferFailed,
-    UnknownMember,
-)
+from minicloud.node.errors import ChangeRejected, QuorumAtRisk, UnknownMember
+from minicloud.node.join_request import JoinRequest
+from minicloud.node.moves import Moves
 from minicloud.node.settings import TICK_S
+from minicloud.node.transfers import transfer_leadership
 from minicloud.raft.configuration import Configuration, Member, Suffrage
-from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
+from minicloud.raft.errors import ChangePending
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
-
-CHANGE_TIMEOUT_S = 1.0
-"""How long a change waits for the previous change to commit, which normally takes milliseconds.
-Without this wait, if two nodes asked to join at the same moment, one would be rejected."""
-
-
-JoinLimit: TypeAlias = Literal["", "move", "replace"]
-"""Restricts a join request that a node sends automatically, so that the request cannot add a node
-back that an operator has removed.
-
-``move``: only record new addresses, and only if that data folder is a member.
-``replace``: only give a member a new data folder."""
-
-
-@frozen
-class JoinRequest:
-    """A request to add a node to the cluster."""
-
-    node_id: str
-    raft_addr: str
-    http_addr: str
-    voter: bool = True
-    """Whether to make the node a voter once it has caught up."""
-    instance_id: str = ""
-    """Id of the node's data folder; empty if unknown."""
-    cluster_id: str = ""
-    """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""
-    only: JoinLimit = ""
-
-
-ConfigurationChange = Callable[[Configuration], Configuration | None]
-"""Maps the current configuration to the new one, or to None if nothing needs to change. May raise NodeError or ChangePending."""
-
 
 _log = Logger()
 
@@ -105,6 +60,7 @@ class Membership:
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
         """Peers whose instance id differs from the configured one, and the id that each reported."""
+        self._changes = ConfigurationChanges(driver, reactor)
         self._moves = Moves(node_id, driver, own_addresses)
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
@@ -138,8 +94,8 @@ class Membership:
         return _shielded(self._join(request, self._reactor.seconds() + timeout_s))
 
     async def _join(self, request: JoinRequest, deadline_s: float) -> None:
-        self._moves.notice(request)
-        self._check_leads()
+        self._moves.dial_requested_address(request)
+        check_leads(self._driver)
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
             # Never take over a node from another cluster. Our cluster may have been created by
@@ -162,7 +118,7 @@ class Membership:
             until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
             await self._until_old_instance_is_silent(member, until_s)
         before = self._raft.log.configuration.get(member.node_id)
-        await self._change(lambda old: self._with_joiner(old, member, request), deadline_s)
+        await self._changes.commit(lambda old: self._with_joiner(old, member, request), deadline_s)
         after = self._raft.log.configuration.get(member.node_id)
         if before is not None and after is not None:
             _warn_of_change(before, after)
@@ -182,11 +138,11 @@ class Membership:
         """Return the configuration with the joining node, or None if nothing needs to change.
 
         When a member itself asks to join again, ``request.voter`` is ignored: an operator may have made it a permanent learner.
-        A request without an instance id comes from an operator.
         """
         self._check_restriction(old, request)
         present = old.get(wanted.node_id)
-        gets_vote = request.voter if present is None or not request.instance_id else present.auto_promote
+        is_from_operator = not request.instance_id
+        gets_vote = request.voter if present is None or is_from_operator else present.auto_promote
         wanted = evolve(wanted, auto_promote=gets_vote)
         if present is None:
             _check_address(old, wanted)
@@ -204,8 +160,8 @@ class Membership:
         )
         if updated.addresses == present.addresses:
             return None if updated.auto_promote == present.auto_promote else old.with_member(updated)
-        if request.instance_id:
-            self._moves.check(old, present, request)
+        if not is_from_operator:
+            self._moves.check_move(old, present, request)
         elif updated.raft_addr != present.raft_addr:
             _check_address(old, wanted)
         return old.with_member(updated)
@@ -248,7 +204,7 @@ class Membership:
         assert network is not None, "a leader always has a network"
         network.ask_if_running(joiner.node_id, joiner.instance_id)
         while old_instance := self._replaced_by(joiner):
-            self._check_leads()
+            check_leads(self._driver)
             liveness = self._liveness(old_instance)
             if liveness is _Liveness.SILENT:
                 break
@@ -262,8 +218,8 @@ class Membership:
                     f"{joiner.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
                     id_in_use=id_in_use,
                 )
-            await self._pause()
-        self._check_leads()
+            await deferLater(self._reactor, TICK_S)
+        check_leads(self._driver)
 
     def _replaced_by(self, joiner: Member) -> Member | None:
         """Return the member that has the joiner's node id but another data folder, or None."""
@@ -287,7 +243,7 @@ class Membership:
                 raise UnknownMember(node_id)
             return self._removal(old, node_id, force)
 
-        return _shielded(self._change(removal, self._reactor.seconds() + timeout_s))
+        return _shielded(self._changes.commit(removal, self._reactor.seconds() + timeout_s))
 
     def _removal(self, old: Configuration, node_id: str, force: bool) -> Configuration:
         rest = old.without(node_id)
@@ -305,73 +261,6 @@ class Membership:
             )
         return rest
 
-    # One change
-
-    async def _change(self, change: ConfigurationChange, deadline_s: float) -> None:
-        """Make a change, and return once it is committed."""
-        wait_until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
-        while True:
-            self._check_leads()
-            try:
-                wanted = change(self._raft.log.configuration)
-                if wanted is None:
-                    await self._until_committed(deadline_s)
-                    return
-                index, term = self._driver.gate.tell(self._raft.change_configuration, wanted)
-            except (ChangePending, TransferPending):
-                self._check_may_wait(wait_until_s, deadline_s)
-                await self._pause()
-                continue
-            except LeaderOnly:
-                raise NotLeader(self._driver.leader()) from None
-            except InvalidChange as error:
-                raise ChangeRejected(f"{error}.") from None
-            self._driver.wake()
-            await self._until_applied(index, term, deadline_s)
-            return
-
-    def _check_leads(self) -> None:
-        if rejection := self._driver.rejection():
-            raise rejection
-        if self._raft.role is not Role.LEADER:
-            raise NotLeader(self._driver.leader())
-
-    def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:
-        """Raise ChangeInProgress if the change cannot wait any longer.
-
-        A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until ``deadline_s``: during a leadership
-        transfer, and while a new leader has not committed its first entry.
-        """
-        is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
-        is_transferring = self._raft.transfer_target is not None
-        if self._reactor.seconds() >= (deadline_s if is_new_leader or is_transferring else wait_until_s):
-            raise ChangeInProgress
-
-    async def _until_committed(self, deadline_s: float) -> None:
-        """Wait until the current configuration is committed. Used when an earlier request made the same change."""
-        index = self._raft.log.configuration_index
-        term = self._raft.log.term_at(index)
-        if term is None or index <= self._raft.last_applied:
-            return
-        await self._until_applied(index, term, deadline_s)
-
-    async def _until_applied(self, index: int, term: int, deadline_s: float) -> None:
-        """Wait until the entry at ``index`` is applied. Raises ProposalLost if its term is not ``term``."""
-        driver = self._driver
-        try:
-            time_left_s = deadline_s - self._reactor.seconds()
-            await driver.reads.wait_applied(index, driver.store.applied_index, time_left_s)
-        except (ReadTimeout, NodeStopping, Suspended):
-            raise ProposalUnresolved from None
-        found = self._raft.log.term_at(index)
-        if found is None:
-            raise ProposalUnresolved  # a snapshot has replaced the entry
-        if found != term:
-            raise ProposalLost(driver.leader())
-
-    async def _pause(self) -> None:
-        await deferLater(self._reactor, TICK_S)
-
     # Changes that the leader makes by itself
 
     def promote(self) -> None:
@@ -383,7 +272,7 @@ class Membership:
             return
         instance_id = learner.instance_id or self._instances.get(learner.node_id, "")
         voter = evolve(learner, suffrage=Suffrage.VOTER, instance_id=instance_id)
-        if self._try_change(self._raft.configuration.with_member(voter)):
+        if self._changes.try_to_begin(self._raft.configuration.with_member(voter)):
             _log.info("node {peer} has caught up and becomes a voter", peer=learner.node_id)
 
     def identify(self) -> None:
@@ -398,14 +287,18 @@ class Membership:
             if member.suffrage is Suffrage.VOTER or member.instance_id or not self._raft.is_healthy(member.node_id):
                 continue
             if instance_id := self._instances.get(member.node_id):
-                self._try_change(configuration.with_member(evolve(member, instance_id=instance_id)))
+                self._changes.try_to_begin(configuration.with_member(evolve(member, instance_id=instance_id)))
                 return
 
     def record_moves(self) -> None:
         """On the leader, record the new addresses of a member that has moved. Called at each tick."""
-        moved = self._moves.next_move() if self._raft.role is Role.LEADER else None
-        before = None if moved is None else self._raft.configuration.get(moved.node_id)
-        if moved is not None and before is not None and self._try_change(self._raft.configuration.with_member(moved)):
+        if self._raft.role is not Role.LEADER:
+            return
+        moved = self._moves.next_move()
+        if moved is None:
+            return
+        before = self._raft.configuration.get(moved.node_id)
+        if before is not None and self._changes.try_to_begin(self._raft.configuration.with_member(moved)):
             _warn_of_change(before, moved)
 
     def raise_format(self) -> None:
@@ -419,17 +312,8 @@ class Membership:
         newest = min((self._format_of(member) for member in configuration.members), default=FIRST_FORMAT)
         if newest <= configuration.format:
             return
-        if self._try_change(evolve(configuration, format=newest)):
+        if self._changes.try_to_begin(evolve(configuration, format=newest)):
             _log.info("all members understand format {newest}, so the cluster uses it from now on", newest=newest)
-
-    def _try_change(self, configuration: Configuration) -> bool:
-        """Change the configuration. Return False if consensus rejects the change; the next tick retries."""
-        try:
-            self._driver.gate.tell(self._raft.change_configuration, configuration)
-        except Rejected:
-            return False
-        self._driver.wake()
-        return True
 
     def _format_of(self, member: Member) -> int:
         if member.node_id == self._node_id:
@@ -444,34 +328,7 @@ class Membership:
 
     def transfer(self, node_id: str | None, timeout_s: float) -> Deferred[None]:
         """See Node.transfer."""
-        return _shielded(self._transfer(node_id, self._reactor.seconds() + timeout_s))
-
-    async def _transfer(self, node_id: str | None, deadline_s: float) -> None:
-        self._check_leads()
-        if node_id is not None and self._raft.log.configuration.get(node_id) is None:
-            raise UnknownMember(node_id)
-        if node_id == self._node_id:
-            return
-        try:
-            target = self._driver.gate.tell(self._raft.transfer_leadership, node_id)
-        except LeaderOnly:
-            raise NotLeader(self._driver.leader()) from None
-        except Rejected as error:
-            raise TransferFailed(str(error) or "A transfer is under way.", has_begun=False) from None
-        self._driver.wake()
-        while self._raft.leader_id != target:
-            if not self._driver.is_running:
-                raise NodeStopping
-            self._check_transfer(target, deadline_s)
-            await self._pause()
-
-    def _check_transfer(self, target: str, deadline_s: float) -> None:
-        if self._raft.role is Role.LEADER and self._raft.transfer_target is None:
-            raise TransferFailed(f"{target} did not take over in time. This node still leads.", has_begun=True)
-        if self._raft.role is not Role.LEADER and self._raft.leader_id not in (None, target, self._node_id):
-            raise TransferFailed(f"{self._raft.leader_id} was elected instead of {target}.", has_begun=True)
-        if self._reactor.seconds() >= deadline_s:
-            raise TransferFailed(f"{target} did not take over in time.", has_begun=True)
+        return _shielded(transfer_leadership(self._driver, self._reactor, node_id, self._reactor.seconds() + timeout_s))
 
 
 def _warn_of_change(old: Member, new: Member) -> None:
@@ -511,100 +368,3 @@ def _shielded(work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
 
     Deferred.fromCoroutine(work).addBoth(done)
     return outer
-
-
-class Moves:
-    """Detects members that have moved to new addresses, which the configuration should then list.
-
-    A peer states its addresses in the handshake, but counts as moved only once we have reached it
-    at the new address. We dial the address in the configuration first, so a clone cannot take the
-    place of a member that still runs there.
-    """
-
-    def __init__(self, node_id: str, driver: Driver, own_addresses: Callable[[], tuple[str, str] | None]) -> None:
-        self._node_id = node_id
-        self._driver = driver
-        self._own_addresses = own_addresses
-        self._unchecked: dict[str, None] = {node_id: None}
-        """Nodes whose actual addresses may differ from those in the committed configuration."""
-
-    def link_up(self, node_id: str) -> None:
-        """Record that a peer has a new link."""
-        self._unchecked[node_id] = None
-        member = self._driver.raft.configuration.get(node_id)
-        if member is not None and self._runs_at(member) == member.raft_addr:
-            self._driver.links.peer_found(node_id)
-
-    def next_move(self) -> Member | None:
-        """Return a member that has moved, with its new addresses filled in, or None."""
-        raft = self._driver.raft
-        for node_id in list(self._unchecked):
-            member = raft.configuration.get(node_id)
-            wanted = None if member is None else self._actual_addresses(member)
-            if member is None or wanted is None:
-                del self._unchecked[node_id]
-            elif wanted != member.addresses:
-                raft_addr, http_addr = wanted
-                if not self._member_running_at(raft.configuration, node_id, raft_addr):
-                    return evolve(member, raft_addr=raft_addr, http_addr=http_addr)
-            elif raft.configuration_index <= raft.commit_index:
-                del self._unchecked[node_id]
-        return None
-
-    def _actual_addresses(self, member: Member) -> tuple[str, str] | None:
-        if member.node_id == self._node_id:
-            return self._own_addresses()
-        process = self._driver.links.process_of(member)
-        return process.addresses if process is not None and process.reached_at else None
-
-    def notice(self, request: JoinRequest) -> None:
-        """Also dial a member at the address in its join request, if we have no link to that member.
-
-        See MemberLinks.peer_moved.
-        """
-        driver = self._driver
-        member = driver.raft.configuration.get(request.node_id)
-        if member is None or not request.instance_id or member.instance_id not in ("", request.instance_id):
-            return
-        is_running = member.node_id == self._node_id or driver.links.process_of(member) is not None
-        if request.cluster_id == driver.storage.identity.cluster_id and not is_running:
-            driver.links.peer_moved(member, request.raft_addr)
-
-    def check(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
-        """Raise ChangeRejected if the request comes from a clone, or its address is taken.
-
-        Also raise ChangeRejected for a move to an address at which the leader has not reached the
-        member yet.
-        """
-        process = self._driver.links.process_of(present)
-        named = None if process is None else process.addresses
-        if present.node_id == self._node_id:
-            named = self._own_addresses() or present.addresses
-        # Some processes name no addresses in their handshake. If we have reached such a process at
-        # the listed address, then a request for another address must come from a clone.
-        runs_at_listed_address = process is not None and process.reached_at == present.raft_addr
-        original_is_at_listed_address = runs_at_listed_address and request.raft_addr != present.raft_addr
-        if named != (request.raft_addr, request.http_addr) and (named is not None or original_is_at_listed_address):
-            self._driver.links.record_refusal(present.node_id)
-            raise ChangeRejected(
-                f"{present.node_id} already runs, and this is a copy of its data folder. Stop the copy. "
-                "To add its machine, start it with an empty data folder and another node_id."
-            )
-        if request.only == "move" and self._actual_addresses(present) is None:
-            raise ChangeRejected(f"The leader has not reached {present.node_id} at {request.raft_addr} yet.")
-        if holder := self._member_running_at(configuration, present.node_id, request.raft_addr):
-            raise ChangeRejected(f"{request.raft_addr} is the address of {holder}.")
-
-    def _member_running_at(self, configuration: Configuration, node_id: str, raft_addr: str) -> str:
-        """Return another member that is listed at that address and still runs there; empty if there is none."""
-        for other in configuration.members:
-            if other.node_id != node_id and other.raft_addr == raft_addr == self._runs_at(other):
-                return other.node_id
-        return ""
-
-    def _runs_at(self, member: Member) -> str:
-        if member.node_id == self._node_id:
-            raft_addr, _http_addr = self._own_addresses() or member.addresses
-            return raft_addr
-        process = self._driver.links.process_of(member)
-        return "" if process is None else process.reached_at

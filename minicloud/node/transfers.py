@@ -1,0 +1,40 @@
+"""Hands the leadership to another member, and waits until it leads (thesis, section 3.10)."""
+
+from __future__ import annotations
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from minicloud.node.configuration_changes import check_leads
+from minicloud.node.driver import Driver
+from minicloud.node.errors import NodeStopping, NotLeader, TransferFailed, UnknownMember
+from minicloud.node.settings import TICK_S
+from minicloud.raft.errors import LeaderOnly, Rejected
+from minicloud.raft.role import Role
+
+
+async def transfer_leadership(driver: Driver, reactor: IReactorTime, node_id: str | None, deadline_s: float) -> None:
+    """See Node.transfer."""
+    raft = driver.raft
+    check_leads(driver)
+    if node_id is not None and raft.log.configuration.get(node_id) is None:
+        raise UnknownMember(node_id)
+    if node_id == raft.node_id:
+        return
+    try:
+        target = driver.gate.tell(raft.transfer_leadership, node_id)
+    except LeaderOnly:
+        raise NotLeader(driver.leader()) from None
+    except Rejected as error:
+        raise TransferFailed(str(error) or "A transfer is under way.", has_begun=False) from None
+    driver.wake()
+    while raft.leader_id != target:
+        if not driver.is_running:
+            raise NodeStopping
+        if raft.role is Role.LEADER and raft.transfer_target is None:
+            raise TransferFailed(f"{target} did not take over in time. This node still leads.", has_begun=True)
+        if raft.role is not Role.LEADER and raft.leader_id not in (None, target, raft.node_id):
+            raise TransferFailed(f"{raft.leader_id} was elected instead of {target}.", has_begun=True)
+        if reactor.seconds() >= deadline_s:
+            raise TransferFailed(f"{target} did not take over in time.", has_begun=True)
+        await deferLater(reactor, TICK_S)
