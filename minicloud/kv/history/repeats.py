@@ -41,7 +41,7 @@ class Repeats(Struct, frozen=True, gc=False):
 
     No update is needed if all versions from that position on are repeats without a note, and have
     the same author as the newest dropped repeat. This field could be calculated from the versions.
-    It is stored only so that ``StoreHistory.put`` need not scan them.
+    It is stored only so that ``KeyHistories.append`` need not scan them.
     """
 
 
