@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from minicloud.kv.store import Store
 from minicloud.node.gate import Gate
 from minicloud.node.slices import SlicedWork
-from minicloud.node.snapshots import RestoredStore
+from minicloud.node.snapshot_payloads import RestoredStore
 from minicloud.peer.interface import Network
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.raft.messages import InstallSnapshot, InstallSnapshotReply
