@@ -5,7 +5,7 @@ import sys
 from minicloud.identity import meetings
 from minicloud.kv import ordered
 from minicloud.kv.history import plans
-from minicloud.node import snapshots
+from minicloud.node import clean_ups
 from minicloud.web.bodies import key_lines
 from minicloud.web.listings import exports
 from tests.sim.limits import limited
@@ -33,7 +33,7 @@ def test_a_limit_reaches_the_modules_that_have_imported_it():
 def test_another_constant_of_the_same_name_stays():
     usual_s = meetings.FORGET_S
     with limited(SMALLEST):
-        assert (0.3, usual_s) == (snapshots.FORGET_S, meetings.FORGET_S)
+        assert (0.3, usual_s) == (clean_ups.FORGET_S, meetings.FORGET_S)
 
 
 def test_all_constants_are_as_before_after_a_run():

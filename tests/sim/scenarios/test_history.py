@@ -20,7 +20,7 @@ from minicloud.kv.commands import (
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import expiry, log_retention, snapshots
+from minicloud.node import clean_ups, expiry, log_retention
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
 from minicloud.node.settings import HISTORY_SHARE
 from minicloud.raft.messages import AppendEntries, InstallSnapshot
@@ -34,7 +34,7 @@ WHY = "a note that tells too much"
 
 @pytest.fixture(autouse=True)
 def short_wait(monkeypatch):
-    monkeypatch.setattr(snapshots, "FORGET_S", 0.5)
+    monkeypatch.setattr(clean_ups, "FORGET_S", 0.5)
 
 
 def cluster(voters=3, **settings):

@@ -4,7 +4,7 @@ import pytest
 from attrs import evolve
 
 from minicloud.kv.commands import Acquire, Delete, DeletePrefix, IdempotentRequest, Put, SetRule
-from minicloud.node import snapshots
+from minicloud.node import clean_ups
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
 from minicloud.node.settings import DISK_SHARE, MemoryBudget
 from minicloud.wire.handshake import HISTORY_FORMAT
@@ -81,7 +81,7 @@ def test_with_too_high_a_limit_writes_end_early_and_deletes_and_locks_go_on():
 
 
 def test_a_store_without_room_for_its_snapshot_opens_and_can_be_emptied(monkeypatch):
-    monkeypatch.setattr(snapshots, "MIN_SHRINKAGE_BYTES", 10_000)
+    monkeypatch.setattr(clean_ups, "MIN_SHRINKAGE_BYTES", 10_000)
     world = small_disks(disk_bytes=0)
     assert fill(world, keys=60) is None
     world.settings = evolve(world.settings, disk_bytes=DISK)
@@ -89,7 +89,7 @@ def test_a_store_without_room_for_its_snapshot_opens_and_can_be_emptied(monkeypa
     elect(world).disk.files.capacity = DISK
     assert isinstance(run(world, Put("blobs/0", VALUE)), DiskShort)
     assert run(world, DeletePrefix("blobs/")).deleted == 60
-    world.run(snapshots.SETTLE_S + 0.5)
+    world.run(clean_ups.SETTLE_S + 0.5)
     assert fill(world, keys=5) is None
 
 
@@ -145,14 +145,14 @@ def test_only_a_leader_that_understands_it_is_told_of_a_disk(link_format):
 
 @pytest.mark.thorough
 def test_space_comes_back_on_quiet_nodes_after_a_mass_delete(monkeypatch):
-    monkeypatch.setattr(snapshots, "MIN_SHRINKAGE_BYTES", 10_000)
+    monkeypatch.setattr(clean_ups, "MIN_SHRINKAGE_BYTES", 10_000)
     world = small_disks(3, disk_bytes=0)
     run(world, SetRule("blobs/", 0, 0))  # or the history would keep the values
     assert fill(world, keys=20) is None
     run(world, Put("kept", b"1"))
     run(world, DeletePrefix("blobs/"))
     assert all(used_bytes(process) > 20 * len(VALUE) for process in world.up)
-    world.run(snapshots.SETTLE_S + 0.5)
+    world.run(clean_ups.SETTLE_S + 0.5)
     assert all(used_bytes(process) < len(VALUE) for process in world.up)
     world.restart("n1")
     check(world)
