@@ -38,6 +38,9 @@ def payloads_of(view: FrozenView, change: Callable[[Record], Record] | None = No
 
     ``view`` is the store's content at the moment of the snapshot. If ``change`` is given, it is
     applied to each key's record first.
+
+    Only a snapshot finds out which starts of the TTL clock no key uses. So this function also drops
+    those starts from the store's own clock.
     """
     other_count = len(view.others)
     while others := view.next_others():
@@ -48,6 +51,8 @@ def payloads_of(view: FrozenView, change: Callable[[Record], Record] | None = No
         yield encode_history(view.history.head)
         yield from map(encode_history, view.history.parts())
     yield from map(encode_clock, view.clock_parts())
+    if view.clock is not None:
+        view.clock.drop_unused_starts()
     outcome_count = 0
     while outcomes := view.next_outcomes():
         yield encode_outcomes(outcomes)

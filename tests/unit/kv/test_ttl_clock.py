@@ -48,5 +48,7 @@ def test_a_snapshot_keeps_the_starts_in_use_and_drops_the_others(monkeypatch):
         loaded.load(part)
     assert (loaded.revision, loaded.now_ms, loaded.covered, len(loaded)) == (6, 500, 5, 3)
     assert [loaded.start_ms(revision) for revision in (1, 3)] == [10, 40]
+    assert len(store.clock) == 5
+    view.clock.drop_unused_starts()
     assert [store.clock.start_ms(revision) for revision in (1, 3, 10)] == [10, 40, 600]
     assert len(store.clock) == 4
