@@ -19,9 +19,10 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.kv.commands import REPEATS_FORMAT, Forget, HistoryCommand, RemoveRule, SetRule, Stamped
-from minicloud.kv.history import listing, recording, undo
+from minicloud.kv.history import listing, recording
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.history.reads import NotKept
+from minicloud.kv.history.revision_keys import keys_of_revisions
 from minicloud.kv.history.versions import Forgetting, RetentionRule, Version
 from minicloud.kv.outcomes import Conflict, HistoryDone, Outcome
 from minicloud.kv.ranges import KeyRange
@@ -396,7 +397,7 @@ def _check_revision(store: Store, state: HistoryState, kept: dict[str, list[Vers
         key for key, versions in state.versions.items() if any(each.revision == revision for each in versions)
     )
     left = [key for key in kept for each in kept[key] if each.revision == revision and each.keys]
-    found = finish(undo.keys_of_revisions(store, [revision]))
+    found = finish(keys_of_revisions(store, [revision]))
     _expect(f"keys of {revision}", found.keys, left)
     if true:
         _expect(

@@ -17,6 +17,7 @@ from attrs import define, field
 from minicloud.kv import commands
 from minicloud.kv.history import undo
 from minicloud.kv.history.plans import EditPlan
+from minicloud.kv.history.revision_keys import keys_of_revisions
 from minicloud.kv.history.versions import Version
 from minicloud.kv.store import Store
 from tests.sim.violation import Violation
@@ -234,7 +235,7 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
         plan = finish(undo.undo_by(store, author, prefix, revision))
     elif kind == "revisions":
         asked = {"revisions": {revision + 1, revision + random.randint(1, 3)}}
-        plan = finish(undo.undo_revisions(store, finish(undo.keys_of_revisions(store, asked["revisions"]))))
+        plan = finish(undo.undo_revisions(store, finish(keys_of_revisions(store, asked["revisions"]))))
     elif kind == "key":
         asked = {"key": key}
         plan = undo.undo_key(store, key, None)

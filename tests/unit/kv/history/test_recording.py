@@ -26,7 +26,7 @@ from minicloud.kv.history import age_clock, groups, recording
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.history.age_clock import AgeClock
 from minicloud.kv.history.reads import NotKept, key_at, revision_at, versions_of
-from minicloud.kv.history.undo import keys_of_revisions
+from minicloud.kv.history.revision_keys import keys_of_revisions
 from minicloud.kv.outcomes import Conflict, RewriteDone, TooMany
 from minicloud.kv.store import Store
 from minicloud.node.snapshot_payloads import RestoredStore, payloads_of

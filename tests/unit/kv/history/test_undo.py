@@ -5,6 +5,7 @@ import pytest
 from minicloud.kv.commands import Acquire, CompactHistory, Delete, DeletePrefix, Put, PutMany, Rewrite, SetRule
 from minicloud.kv.history import plans, reads, undo
 from minicloud.kv.history.plans import LeftOut
+from minicloud.kv.history.revision_keys import keys_of_revisions
 from minicloud.kv.history.versions import RevisionTime
 from minicloud.kv.outcomes import RewriteDone
 from minicloud.kv.store import Store
@@ -26,7 +27,7 @@ def count(store, key, times=11, **stamp):
 
 
 def undo_revisions(store, *revisions):
-    return finish(undo.undo_revisions(store, finish(undo.keys_of_revisions(store, revisions))))
+    return finish(undo.undo_revisions(store, finish(keys_of_revisions(store, revisions))))
 
 
 def undo_by(store, author, since, prefix=""):
