@@ -19,11 +19,14 @@ from minicloud.web.site import Site
 TIMEOUT_S = 2.0
 """How long a follower waits for the leader's response."""
 
+BRIEF_TIMEOUT_S = 0.25
+"""The same for a request that can do with this node's clock, such as a stale read."""
+
 MAX_DATE_LAG_S = 1.0 + CHECK_INTERVAL_S
 """How far ``Date`` may lag behind the clock: it has whole seconds, and is renewed at intervals."""
 
 
-async def leader_time_ms(site: Site) -> int:
+async def leader_time_ms(site: Site, timeout_s: float) -> int:
     """Return the leader's Unix time. Raises Problem and NotLeader.
 
     The result is this node's own time if ``Date`` agrees with it, because that is more precise.
@@ -37,7 +40,7 @@ async def leader_time_ms(site: Site) -> int:
     asked_at = site.now()
     url = f"{site.settings.scheme}://{leader.http_addr}/health"
     try:
-        response = await site.sender.fetch("GET", url, (), timeout_s=TIMEOUT_S, max_bytes=MAX_DOCUMENT_BYTES)
+        response = await site.sender.fetch("GET", url, (), timeout_s=timeout_s, max_bytes=MAX_DOCUMENT_BYTES)
         earliest_s = parsedate_to_datetime(response.header("Date")).timestamp()
     except (RequestFailed, ValueError) as error:
         detail = f"An age is counted on the leader's clock, which cannot be read ({error}). Give a revision or a time."

@@ -85,6 +85,17 @@ def test_a_follower_that_cannot_read_the_clock_of_the_leader_refuses_only_an_age
     assert clocks.ask("GET", f"/kv/shop/host?at={time}").body == b"yesterday"
 
 
+def test_a_read_that_can_do_without_the_clock_of_the_leader_hardly_waits_for_it(clocks):
+    world = clocks.world
+    world.network.silent.add(world.member().http_addr)
+    wall_s = world.node().wall_s
+    time = time_text(int(wall_s()) * 1000)
+    for target in ("/history?since=10m&stale", "/history?since=10m&min_revision=1", f"/kv/shop/host?at={time}"):
+        began_s = wall_s()
+        assert world.ask("GET", target, node="follower").code == 200
+        assert wall_s() - began_s < 0.5, target
+
+
 @pytest.mark.parametrize("witness", ["shop/host", "elsewhere"])
 def test_a_write_under_a_slow_clock_is_not_mistaken_for_an_old_one(clocks, witness):
     before = clocks.put(-30 * MINUTE_S, b"good", key=witness)
