@@ -64,11 +64,14 @@ def die() -> None:
     """
     if sys.platform == "win32":
         return
+    from minicloud.common.background_writer import wait_for_last_lines
+
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     for stream in filter(None, (sys.stdout, sys.stderr)):
         # Ctrl+C may also have killed the process that reads our output.
         with suppress(OSError, ValueError):
             stream.flush()
+    wait_for_last_lines()
     if _must_signal_own_group:
         os.killpg(0, signal.SIGINT)
     signal.raise_signal(signal.SIGINT)

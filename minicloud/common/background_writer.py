@@ -49,6 +49,16 @@ def never_blocking(stream: Any, on_dropped: Callable[[int], str]) -> TextSink:
     return sink
 
 
+_writers: list[BackgroundWriter] = []
+
+
+@atexit.register
+def wait_for_last_lines() -> None:
+    """Give the queued lines time to be written. Call this before the process kills itself."""
+    while _writers:
+        _writers.pop().wait(EXIT_WAIT_S)
+
+
 class BackgroundWriter:
     """Writes lines in a thread (implements TextSink).
 
@@ -69,7 +79,7 @@ class BackgroundWriter:
         self._dropped = 0
         self._changed = threading.Condition()
         self._thread: threading.Thread | None = None
-        atexit.register(self._wait, EXIT_WAIT_S)
+        _writers.append(self)
 
     def write(self, text: str) -> None:
         """Queue a line. Wait briefly for it to be written, unless earlier lines are still
@@ -85,12 +95,13 @@ class BackgroundWriter:
                 self._thread.start()
             self._changed.notify_all()
             if len(self._lines) == 1:
-                self._wait(WAIT_S)
+                self.wait(WAIT_S)
 
     def flush(self) -> None:
         """Do nothing: each line is written as soon as possible."""
 
-    def _wait(self, seconds: float) -> None:
+    def wait(self, seconds: float) -> None:
+        """Wait until all lines are written, but no longer than ``seconds``."""
         with self._changed:
             self._changed.wait_for(lambda: not self._lines, seconds)
 

@@ -44,6 +44,22 @@ def test_a_process_ends_although_its_log_is_blocked():
         assert process.wait(START_LIMIT_S) == 0
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize("end", ["sys.exit(130)", "interrupts.die()"])
+def test_the_last_message_of_cloudctl_reaches_a_slow_reader(end):
+    script = (
+        "import sys; from minicloud.cli import interrupts; from minicloud.cli.display import output\n"
+        "from minicloud.common import background_writer\n"
+        f"background_writer.WAIT_S = 0; background_writer.EXIT_WAIT_S = {START_LIMIT_S}\n"
+        f"output.never_wait_for_stderr(); output.write_message('x' * {len(LONG)}); output.write_message('last')\n"
+        f"print(flush=True); {end}"
+    )
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", script], env=environment(), **pipes) as process:
+        process.stdout.readline()
+        assert process.stderr.read().split()[-1:] == [b"last"]
+
+
 def test_a_file_is_written_directly(tmp_path):
     with open(tmp_path / "log", "w") as file:
         for stream in (file, io.StringIO()):
