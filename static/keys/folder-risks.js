@@ -14,7 +14,7 @@ const NONE_KEPT = { warning: "No history is kept for these keys, so this cannot 
 const SOME_KEPT = { warning: "No history is kept for a part of this folder, so an undo cannot bring that part back.", mayUndo: true };
 const RULES_UNKNOWN = { warning: "An undo works only if a history rule covers these keys. Your token may not read the rules.", mayUndo: true };
 
-const HAS_LOCKS = "The folder has locks. Other clients can then take them, while the holders may still be working.";
+const HAS_LOCKS = "The folder has locks. Other clients can then take them, while the holders may still be working. Jobs of “cloudctl lock” are ended.";
 
 /**
  * @param {string} prefix

@@ -45,7 +45,7 @@ function tiesOf(item) {
 /** Returns what the user must know before saving or deleting a key. Empty for an ordinary key. */
 export function warningFor(item, isDelete) {
   if (isLock(item)) {
-    const effect = isDelete ? "Another client can then take it, while the holder may still be working." : "The holder keeps it, but may rely on its value.";
+    const effect = isDelete ? "Another client can then take it, while the holder may still be working. A job of “cloudctl lock” is ended." : "The holder keeps it, but may rely on its value.";
     return `${tiesOf(item)} ${effect}`;
   }
   return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";

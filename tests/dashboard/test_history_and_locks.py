@@ -123,13 +123,14 @@ async def test_a_lock_is_shown_survives_an_edit_and_is_released_only_from_its_ho
     page = keys.page
     await page.until_text("ties", f"held by “{MARKUP}”. Waiting: 1 (worker).")
     await keys.delete("Not deleted", answer="no")
-    assert "the holder may still be working" in await page.text("question-warning")
+    assert "may still be working. A job of “cloudctl lock” is ended." in await page.text("question-warning")
     await keys.edit("ann")
     assert stored(node, "job")["lock"]
     send(node, "DELETE", "/locks/job?ticket=a")
 
     await page.click("to-locks")
     await page.click_on(labelled("Release: job"))
+    await page.until_text("question-warning", "A job of “cloudctl lock” is ended.")
     assert send(node, "DELETE", f"/kv/job?fence={fence}")["deleted"]
     send(node, "POST", "/locks/job?ttl=1h", b"bob")
     page.expect_errors("status of 412")
