@@ -8,8 +8,9 @@ from __future__ import annotations
 from functools import partial
 from math import inf
 
+from minicloud.client import ErrorResponse
 from tests.sim.programs.holding import LOCKS
-from tests.sim.programs.program import MethodCall, Program, expect
+from tests.sim.programs.program import HAS_REASON, MethodCall, Program, expect
 from tests.sim.programs.together import Written, all_of, send_once
 
 PREPARE_S = 0.3
@@ -35,10 +36,15 @@ class _PatientClient:
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
 
     async def wait_for_lock(self) -> None:
-        """Take a lock twice. The second request waits until the lock has expired."""
+        """Take a lock twice. The second request waits until the lock has expired.
+
+        A restore ends that wait, because it discards the queue.
+        """
         target = f"/locks/{LOCKS}{self._program.fleet.new_name('patient')}?forward&ttl={TTL}"
         for _ in range(2):
-            await self._call("POST", target)
+            call = await self._call("POST", target, "lock_taken")
+            if isinstance(call.error, ErrorResponse) and call.error.problem.code == "lock_taken":
+                expect(call, self._program.log.has_restore_after(call.began), True, HAS_REASON)
 
     async def renew_lease(self) -> None:
         granted = await self._call("POST", f"/leases?forward&ttl={TTL}")
