@@ -4,10 +4,10 @@ A server that does not respond may be hung, or the whole cluster may just be slo
 attempt continues while the client makes further ones. The first response wins.
 
 This is for reads whose timeout is too short to try the servers one after another, and for the
-retries in ``one_address``.
+repetitions in ``one_address``.
 
-A write is hedged only if its outcome is already unknown. If one attempt were refused, the client
-still would not know whether a concurrent attempt had taken effect.
+Only ``one_address`` hedges writes. If one attempt of a write is refused, a concurrent attempt may
+still have taken effect, so that module keeps count of them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from attrs import define, field
 from minicloud.client.errors import ClientClosed, ClientError, FailedAttempt
 from minicloud.client.responses import is_problem
 from minicloud.client.transports.interface import BodyStream, Outcome, Signal, Transport
-from minicloud.common.durations import MAX_TIMEOUT_S
 
 
 @define
@@ -42,23 +41,18 @@ class HedgedRequest:
         """
         return await self._run(first, others, [head_start_s])
 
-    async def repeat(self, server: str, first_wait_s: float, deadline: float) -> Outcome:
-        """Send the request to ``server``, and again after each wait. The waits double.
+    async def repeat(self, server: str, waits_s: Iterable[float], may_repeat: Callable[[], bool]) -> Outcome:
+        """Send the request to ``server``, and again after each wait if ``may_repeat()`` is true.
 
         Return the outcome of the first attempt, or the response to a later one if that arrives
         earlier.
         """
-        waits_s: list[float] = []
-        wait_s = first_wait_s
-        while sum(waits_s) + wait_s < min(deadline - self._transport.now(), MAX_TIMEOUT_S):
-            waits_s.append(wait_s)
-            wait_s *= 2
-        if not waits_s:
-            return await self._send(server)
-        _, outcome = await self._run(server, [server], waits_s)
+        _, outcome = await self._run(server, [server], waits_s, may_repeat)
         return outcome
 
-    async def _run(self, first: str, others: Sequence[str], waits_s: Iterable[float]) -> tuple[str, Outcome]:
+    async def _run(
+        self, first: str, others: Sequence[str], waits_s: Iterable[float], may_ask: Callable[[], bool] = lambda: True
+    ) -> tuple[str, Outcome]:
         """Ask ``first``. After each wait that ends without a result, begin to ask ``others``."""
         attempt = self._ask_first(first)
         try:
@@ -70,7 +64,8 @@ class HedgedRequest:
             for wait_s in waits_s:
                 if await self._transport.wait(self._arrived, self.is_over, wait_s):
                     break
-                cancels.append(self._transport.start(self._ask_others(others)))
+                if may_ask():
+                    cancels.append(self._transport.start(self._ask_others(others)))
             await self._transport.wait(self._arrived, self.is_over, inf)
         finally:
             self._end(first)

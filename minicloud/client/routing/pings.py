@@ -49,10 +49,10 @@ class Pings:
         """Send the call's request to a server, with the pings that it needs. ``until``: an earlier deadline."""
         request = call.request
         if not needs_ping(request):
-            if call.has_reached and self._patient.applies_to(server, request, call):
-                return await self._patient.send(server, request, min(until, call.limits.deadline))
+            if self._patient.applies_to(server, request, call):
+                return await self._patient.send(server, request, call, min(until, call.limits.deadline))
             return await self._redirects.follow(server, request, min(until, call.limits.deadline))
-        first = await self._ping(server, call, until, is_retry=call.has_reached)
+        first = await self._ping(server, call, until, is_first=True)
         if _has_failed(first):
             if server == self._order.leader:
                 self._order.leader = None
@@ -66,11 +66,13 @@ class Pings:
         reason_to_abandon = partial(self._reason_to_abandon, server, call, first)
         return await _supervised(self._transport, send, reason_to_abandon)
 
-    async def _ping(self, server: str, call: Call, until: float = inf, *, is_retry: bool = False) -> Outcome:
+    async def _ping(self, server: str, call: Call, until: float = inf, *, is_first: bool = False) -> Outcome:
         ping = evolve(PING, read_timeout_s=call.limits.ping_s, connect_s=call.request.connect_s)
-        is_patient = is_retry and self._patient.applies_to(server, ping, call)
-        send = self._patient.send if is_patient else self._sender.send
-        outcome = await send(server, ping, min(until, call.limits.deadline))
+        deadline = min(until, call.limits.deadline)
+        if is_first and self._patient.applies_to(server, ping, call):
+            outcome = await self._patient.send(server, ping, call, deadline)
+        else:
+            outcome = await self._sender.send(server, ping, deadline)
         if not isinstance(outcome, FailedAttempt) and (node_id := outcome.header("Minicloud-Node")):
             call.pinged_nodes |= {node_id}
         return outcome

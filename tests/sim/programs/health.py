@@ -13,8 +13,8 @@ since a later moment                   it has been there for less than that time
 
 A request that is sent only once has no second chance. Its outcome may be unknown unless the majority
 was there before the oldest idle connection was opened. Behind a load balancer, only the first row
-counts: a client with one address cannot tell a node that has gone silent from a slow one, so it
-reconnects ever more rarely.
+counts, and only while all its nodes are healthy: it chooses at random, so it may give every attempt
+to the same silent node. ``tests/unit/client/test_one_address.py`` checks how a client gets past one.
 
 After a pause, a node briefly refuses the requests that may be too old. For a call that has got
 this refusal, the majority has only been there since that time ended.

@@ -7,7 +7,18 @@ import pytest
 
 from minicloud.client.routing.timeouts import RESPONSE_MARGIN_S
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
-from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, found, member, members, raw, silence
+from tests.support.scripted_servers import (
+    NO_LEADER,
+    Network,
+    Responder,
+    document,
+    found,
+    late,
+    member,
+    members,
+    raw,
+    silence,
+)
 from tests.unit.cli.in_process import SERVER, Cloudctl
 from tests.unit.cli.pages import page
 
@@ -102,17 +113,13 @@ def test_the_node_times_out_a_little_earlier(
 
 
 def test_the_timeout_applies_to_each_page_of_a_listing(network: Network, cloudctl: Cloudctl) -> None:
-    def delayed(reply: Responder) -> Responder:
-        def wait(request: Any) -> int:
-            network.clock.callLater(TIMEOUT_S * 0.9, lambda: (request.write(reply(request)), request.finish()))
-            return silence(request)
+    def reply(request: Any) -> Any:
+        return (page() if b"cursor" in request.args else page(then="1"))(request)
 
-        return wait
-
-    network.serve(SERVER, delayed(page(then="1")), delayed(page()))
+    network.serve(SERVER, always=late(network, TIMEOUT_S * 0.9, reply))
     status, took_s = timed(network, cloudctl, "list", "--timeout", f"{TIMEOUT_S:g}")
     assert (status, took_s) == (0, pytest.approx(2 * 0.9 * TIMEOUT_S, abs=STEPS_S))
-    assert node_timeouts_ms(network) == [round((TIMEOUT_S - RESPONSE_MARGIN_S) * 1000)] * 2
+    assert node_timeouts_ms(network).count(round((TIMEOUT_S - RESPONSE_MARGIN_S) * 1000)) == 2
 
 
 def test_a_silent_member_does_not_delay_status_beyond_the_timeout(network: Network, cloudctl: Cloudctl) -> None:

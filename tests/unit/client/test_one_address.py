@@ -7,7 +7,7 @@ from threading import Event
 import pytest
 from twisted.internet.defer import CancelledError
 
-from minicloud.client import OutcomeUnknown, Unavailable
+from minicloud.client import ClientClosed, OutcomeUnknown, Unavailable
 from minicloud.client.routing import sender
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S, REPEAT_S
 from tests.support.clients import CLIENTS, client_of
@@ -47,7 +47,7 @@ def let_pass(network: Network, seconds: float) -> None:
         network.advance(0.25)
 
 
-@pytest.mark.parametrize(("frozen", "within_s"), [(1, 2.3), (2, 6.5)])
+@pytest.mark.parametrize(("frozen", "within_s"), [(1, 2.3), (2, 4.5), (4, 8.8)])
 @pytest.mark.parametrize("name", CALLS)
 def test_a_new_client_gets_past_frozen_nodes(network: Network, name: str, frozen: int, within_s: float) -> None:
     call, response = CALLS[name]
@@ -73,6 +73,41 @@ def test_a_slow_node_gets_its_work_done_and_later_calls_only_once(network: Netwo
     network.seen.clear()
     network.result(call(kv))
     assert len(network.seen) == 1
+
+
+@pytest.mark.parametrize("timeout_s", [1, 2, 4])
+@pytest.mark.parametrize("name", ["get", "put"])
+def test_a_new_client_with_a_short_timeout_passes_a_frozen_node(network: Network, name: str, timeout_s: float) -> None:
+    call, response = CALLS[name]
+    network.serve(FRONT, silence, response)
+    network.result(call(network.client(FRONT, timeout_s=timeout_s)))
+
+
+@pytest.mark.parametrize("timeout_s", [1, 4, 10])
+def test_a_write_may_take_nearly_all_of_its_timeout(network: Network, timeout_s: float) -> None:
+    network.serve(FRONT, late(network, 0.9 * timeout_s, DONE), always=silence)
+    network.result(network.client(FRONT, timeout_s=timeout_s).put("k", "v"))
+
+
+@pytest.mark.parametrize("refusal", [NO_LEADER, problem(400, "bad_request")], ids=["for now", "for good"])
+@pytest.mark.parametrize("is_first_refused", [False, True])
+def test_a_refusal_proves_nothing_while_another_attempt_is_open(network: Network, refusal, is_first_refused) -> None:
+    attempts = [late(network, 3, refusal), silence] if is_first_refused else [silence]
+    network.serve(FRONT, *attempts, always=refusal)
+    with pytest.raises(OutcomeUnknown):
+        network.result(network.client(FRONT).put("k", "v"))
+
+
+def test_closing_the_client_ends_all_attempts(network: Network) -> None:
+    network.serve(FRONT, always=silence)
+    kv = network.client(FRONT)
+    writing = network.start(kv.put("k", "v"))
+    let_pass(network, 3)
+    network.result(kv.close())
+    with pytest.raises(ClientClosed):
+        network.result(writing)
+    network.settle()
+    assert (network.links, network.clock.getDelayedCalls()) == ([], [])
 
 
 def test_a_slow_node_gets_the_time_for_a_ping(network: Network) -> None:
@@ -110,7 +145,7 @@ def test_a_write_is_repeated_ever_more_rarely_and_only_while_its_outcome_is_reme
     let_pass(network, REPEAT_S + 0.5)
     with pytest.raises(OutcomeUnknown):
         network.result(written, within_s=0.01)
-    assert sent_at == pytest.approx([0, 2, 6, 14, 30], rel=0.3)
+    assert sent_at == pytest.approx([0, 2, 4, 6, 8, 12, 20, 36], rel=0.15)
     assert network.links == []
 
 
@@ -146,19 +181,21 @@ def test_a_long_write_stays_at_a_single_node_that_is_too_busy_for_pings(network:
     network.result(undone)
 
 
-def test_a_busy_client_does_not_flood_a_silent_node_with_connections(network: Network) -> None:
+@pytest.mark.parametrize("name", ["get", "put"])
+def test_a_busy_client_does_not_flood_a_silent_node_with_connections(network: Network, name: str) -> None:
     """Each connection costs a handshake, so reconnecting could keep the node overloaded for ever."""
     network.serve(FRONT, always=silence)
     kv = network.client(FRONT)
+    call, _ = CALLS[name]
     connections = []
     for _ten_seconds in range(3):
         network.dialled.clear()
         for _call in range(10):
-            network.start(kv.get("k")).addErrback(lambda failure: failure.trap(Unavailable))
+            network.start(call(kv)).addErrback(lambda failure: failure.trap(Unavailable, OutcomeUnknown))
             let_pass(network, 1)
         connections.append(len(network.dialled))
     assert max(connections) <= 20
-    assert connections[-1] == 10
+    assert connections[-1] <= 11
     let_pass(network, 10)
 
 
@@ -170,7 +207,7 @@ def test_a_cancelled_retry_leaves_nothing_behind(network: Network) -> None:
     network.settle()
     with pytest.raises(CancelledError):
         network.result(reading)
-    assert (len(network.seen), network.links, network.clock.getDelayedCalls()) == (3, [], [])
+    assert (len(network.seen), network.links, network.clock.getDelayedCalls()) == (4, [], [])
 
 
 @pytest.mark.thorough

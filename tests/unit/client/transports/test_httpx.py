@@ -11,6 +11,7 @@ from attrs import define, field
 
 from minicloud import AsyncClient, Client
 from minicloud.client import ClientError, InvalidResponse, OutcomeUnknown, PutResult, Unavailable
+from minicloud.client.routing.one_address import PatientRetries
 from minicloud.client.runtime import Runtime
 from minicloud.client.transports import base as base_transport
 
@@ -52,8 +53,14 @@ def put(request: pytest.FixtureRequest) -> Put:
     return put
 
 
-def ticking() -> Runtime:
-    """Return a runtime that is a second later each time the client looks at its clock, so that a pause of this process changes nothing."""
+@pytest.fixture
+def ticking(monkeypatch: pytest.MonkeyPatch) -> Runtime:
+    """Return a runtime that is a second later each time the client looks at its clock.
+
+    So a pause of this process changes nothing. Concurrent attempts would race for that clock, and
+    are turned off.
+    """
+    monkeypatch.setattr(PatientRetries, "applies_to", lambda *_: False)
     return Runtime(now=count(1.0).__next__)
 
 
@@ -69,10 +76,10 @@ def ticking() -> Runtime:
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else "",
 )
 def test_only_a_request_that_was_sent_has_an_unknown_outcome(
-    put: Put, error: Exception, raised: type[ClientError], reason: str
+    put: Put, ticking: Runtime, error: Exception, raised: type[ClientError], reason: str
 ) -> None:
     with pytest.raises(raised, match=f"http://a:9001: {reason}"):
-        put(ScriptedHttpx([error]), runtime=ticking())
+        put(ScriptedHttpx([error]), runtime=ticking)
 
 
 def test_a_write_is_repeated_with_its_idempotency_key(put: Put) -> None:
@@ -95,9 +102,9 @@ class EndlessBody(httpx.SyncByteStream, httpx.AsyncByteStream):
             yield b"x" * 100
 
 
-def test_a_response_must_be_complete_before_the_timeout(put: Put) -> None:
+def test_a_response_must_be_complete_before_the_timeout(put: Put, ticking: Runtime) -> None:
     with pytest.raises(OutcomeUnknown, match="not complete before the timeout"):
-        put(ScriptedHttpx([httpx.Response(200, stream=EndlessBody())]), runtime=ticking())
+        put(ScriptedHttpx([httpx.Response(200, stream=EndlessBody())]), runtime=ticking)
 
 
 def test_a_response_that_is_too_long_is_not_read(put: Put, monkeypatch: pytest.MonkeyPatch) -> None:
