@@ -14,7 +14,7 @@ import pytest
 from dotenv import dotenv_values
 from ruamel.yaml import YAML
 
-from minicloud.cli.formats.import_files import KeyFile
+from minicloud.cli.formats.import_files import KeyFile, Purpose
 from minicloud.cli.formats.settings_files import Setting, dump, warnings
 from minicloud.inputs.text import TextFile
 from tests.support.scripted_servers import Network, raw
@@ -36,7 +36,7 @@ def settings(values: dict[str, bytes]) -> list[Setting]:
 def as_apply_reads(content: bytes) -> dict[str, bytes]:
     return {
         one.key: one.value
-        for _, one in KeyFile(TextFile(BytesIO(content)), only_settings=True, is_strict=True).entries()
+        for _, one in KeyFile(TextFile(BytesIO(content)), purpose=Purpose.APPLY_SETTINGS).read().entries
     }
 
 

@@ -1,0 +1,173 @@
+"""Guesses the format of a file of keys, if the user has given no ``--format``."""
+
+from __future__ import annotations
+
+import os
+import re
+from itertools import islice
+from typing import Any
+
+from minicloud.backups import format as backup_format
+from minicloud.cli.formats.documents import has_too_many_values, text_of_env
+from minicloud.inputs import entries, env_text, json_text
+from minicloud.inputs.text import BadInput, TextFile, decode
+
+IGNORED_LINE = re.compile(rb"\s*(#|//|$)")
+_YAML_LINE = re.compile(r"---|%YAML|- |[^\s=]+( [^\s=]+)*\s*:(\s|$)")
+_ETCD_OR_CONSUL_TEXT = re.compile(r'"ClusterID" : |[^\s:"\'=]+:\S')
+"""Matches the output of ``etcdctl get -w fields`` and ``consul kv get -recurse``.
+
+Both can be valid YAML, but reading them as YAML would give the wrong keys.
+"""
+USE_EXPORTS = "expected the output of 'consul kv export' or of 'etcdctl get -w json' (API version 3)"
+_SECTION = re.compile(r"""^[ \t]*\[\[?[ \t]*[A-Za-z_][\w. "'-]*\]\]?[ \t]*(#.*)?$""", re.MULTILINE)
+_ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
+
+
+# Before the file is parsed
+
+
+def _first_lines(file: TextFile) -> list[tuple[int, bytes]]:
+    """Return the first two lines that are neither blank nor a comment, with their numbers."""
+    lines = enumerate((line for batch in file.batches() for line in batch), 1)
+    return list(islice(((number, line) for number, line in lines if not IGNORED_LINE.match(line)), 2))
+
+
+def format_of(file: TextFile, name: str, *, if_empty: str) -> str:
+    """Return the format that a file's first lines and its name suggest. Raises BadInput.
+
+    The exports of Consul and etcd count as ``json`` here. Only the parsed file tells them apart.
+    """
+    first_lines = _first_lines(file)
+    number, first = first_lines[0] if first_lines else (0, b"")
+    text = decode(first, number).strip()
+    found = {} if has_too_many_values(text) else backup_format.read_object(first)
+    if found.get("format") == backup_format.FORMAT:
+        return "backup"
+    if not text:
+        return if_empty
+    if text.startswith("```"):
+        raise BadInput("expected no ``` around the text, as Markdown has it", number)
+    if len(first_lines) > 1 and is_entry(found):
+        return "ndjson"
+    return _format_of_document(file, os.path.basename(name).lower(), number, text, found)
+
+
+def _format_of_document(file: TextFile, name: str, number: int, text: str, found: dict[str, Any]) -> str:
+    """``text`` is the first line that counts, and ``found`` is the JSON object in it, if any."""
+    if name.endswith(".properties"):
+        env_text.reject_other_meaning_as_properties(text_of_env(file))
+        return "env"
+    if name.endswith((".yaml", ".yml")) and not is_entry(found):
+        return "yaml"
+    is_section = _SECTION.fullmatch(text) is not None
+    is_ini = name.endswith(".ini")
+    if (is_section and not is_ini) or (name.endswith((".toml", ".toml.txt")) and not text.startswith("{")):
+        return "toml"
+    if text.startswith(("{", "[", "/*")) and not is_section:
+        return "json"
+    if env_text.NAME.match(text) and not is_ini:
+        return "toml" if _has_sections(text_of_env(file)) else "env"
+    if _YAML_LINE.match(text):
+        if _ETCD_OR_CONSUL_TEXT.match(text):
+            raise BadInput(f"{USE_EXPORTS}. If the file has settings, use --format yaml", number)
+        return "yaml"
+    raise BadInput("expected JSON, YAML, TOML or NAME=value; 'cloudctl import --help' lists the formats", number)
+
+
+def has_one_line(file: TextFile) -> bool:
+    """Return whether a file has at most one line, apart from blank lines and comments."""
+    return len(_first_lines(file)) < 2
+
+
+def _has_sections(text: str) -> bool:
+    """Return whether a file of ``NAME=value`` lines has a section header such as ``[server]``.
+
+    Such a line does not count if it is inside a quoted value, in which case the file parses as
+    ``.env``.
+    """
+    if _SECTION.search(text):
+        try:
+            env_text.in_any_dialect(text)
+        except BadInput:
+            return True
+    return False
+
+
+# After the file is parsed
+
+
+def is_entry(found: dict[str, Any]) -> bool:
+    """Return whether an object is meant as one key of an export.
+
+    One matching field is enough, so that an entry with a misspelled field is reported as an error
+    instead of being read as settings.
+    """
+    return any(name.lower() in _ENTRY_FIELDS for name in found)
+
+
+def is_export(document: dict[str, Any], is_one_line: bool) -> bool:
+    """Return whether an object is an entry of an export, a key listing, or etcd's output, rather
+    than settings. The settings files that ``export --format`` writes never match.
+    """
+    revision = (document["header"] if is_etcd(document) else document).get("revision")
+    names = {name.lower() for name in document}
+    has_key_and_value = "key" in names and bool(names & {"value", "value_base64"})
+    if isinstance(revision, json_text.Literal):
+        return has_key_and_value or is_etcd(document) or isinstance(document.get("items"), list)
+    return has_key_and_value and is_one_line
+
+
+def is_consul_item(item: Any) -> bool:
+    """Return whether an item is from Consul's export, which always has flags.
+
+    Our own export may have flags, too, but then it also has ``revision`` or ``value_base64``.
+    """
+    return (
+        isinstance(item, dict) and bool({"flags", "Flags"} & set(item)) and not {"revision", "value_base64"} & set(item)
+    )
+
+
+def seems_base64(items: list[Any]) -> bool:
+    """Return whether the values of a list seem to be in base64, as ``consul kv import`` expects.
+
+    Such a file need not have flags, so :func:`is_consul_item` can miss it. Words such as ``true``
+    and ``5432`` are valid base64, too, so at least one value must have padding or decode to text.
+    """
+    has_evidence = False
+    for item in items:
+        fields = {name.lower(): value for name, value in item.items()} if isinstance(item, dict) else {}
+        if set(fields) != {"key", "value"}:
+            return False
+        try:
+            decoded = entries.from_base64("value", fields["value"])
+        except BadInput:
+            return False
+        has_evidence = has_evidence or "=" in fields["value"] or _is_text(decoded)
+    return has_evidence
+
+
+def _is_text(value: bytes) -> bool:
+    try:
+        words = value.decode("utf-8").split()
+    except UnicodeDecodeError:
+        return False
+    return bool(words) and all(word.isprintable() for word in words)
+
+
+def is_etcd(document: dict[str, Any]) -> bool:
+    """Return whether an object is the output of ``etcdctl get -w json``."""
+    header = document.get("header")
+    if not isinstance(header, dict):
+        return False
+    return set(document) <= {"header", "kvs", "more", "count"} and ("kvs" in document or "revision" in header)
+
+
+def is_etcd_v2(document: dict[str, Any]) -> bool:
+    """Return whether an object is a response of version 2 of etcd's API, which we do not read."""
+    return document.get("action") == "get" and isinstance(document.get("node"), dict)
+
+
+def is_listing(document: dict[str, Any]) -> bool:
+    """Return whether an object is a page of ``GET /kv``."""
+    return isinstance(document.get("items"), list) and "revision" in document and len(document) <= 4

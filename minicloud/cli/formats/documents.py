@@ -1,0 +1,126 @@
+"""Parses the files that must be read as a whole, and limits how many values they may have.
+
+The values are counted before they are parsed, so that a huge file cannot fill the memory. All
+functions raise BadInput.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any
+
+from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.inputs import json_text, toml_text, yaml_text
+from minicloud.inputs.entries import ImportedKey
+from minicloud.inputs.nested import flat_settings
+from minicloud.inputs.text import BadInput, TextFile
+from minicloud.inputs.value_counts import env_exceeds, json_exceeds, toml_exceeds
+
+MAX_SETTINGS = 1_000_000
+"""The maximum number of values in a settings file. A limit is needed because all keys of such a
+file are kept in memory to detect duplicates.
+"""
+
+MAX_VALUES_PER_ENTRY = 16
+"""A JSON export is not limited to MAX_SETTINGS. It may have this many more values for each key."""
+
+_LIKE_JSON_EXPORT = re.compile(
+    r"(?:\s|//.*|/\*(?s:.*?)\*/)*+"
+    r'(\[|\{\s*"(key|value|value_base64|flags|create_revision|expires_in|header|count|kvs|items|revision)")',
+    re.IGNORECASE,
+)
+"""Matches the beginning of a list, of an entry, of etcd's output, or of a listing."""
+_REST_OF_ENTRY = re.compile(r'"key"\s*:(?:[^"{}\[]++|"(?:[^"\\]++|\\.)*+")*+(?P<end>\})?', re.IGNORECASE)
+"""Matches an object from its field ``key`` on. ``end`` is missing if a list or an object comes first."""
+
+
+def has_too_many_values(json: str) -> bool:
+    """Return whether a JSON text has more than MAX_SETTINGS values."""
+    return json_exceeds(json, MAX_SETTINGS)
+
+
+def parse_json(file: TextFile, *, may_be_export: bool) -> tuple[list[tuple[int, Any]], bool]:
+    """Return the items of a JSON file with their line numbers, and whether the file is one object
+    rather than a list.
+    """
+    text = file.text()
+    limit = MAX_SETTINGS
+    if may_be_export:
+        limit += MAX_VALUES_PER_ENTRY * _estimate_entries(text)
+    if json_exceeds(text, limit):
+        raise too_many()
+    try:
+        items = list(islice(json_text.items(text), limit + 1))
+    except BadInput:
+        text = json_text.relax(text)
+        items = list(islice(json_text.items(text), limit + 1))
+    if len(items) > limit:  # Values in a row have no commas, so they were not counted above.
+        raise too_many()
+    return items, len(items) == 1 and text.lstrip().startswith("{")
+
+
+def _estimate_entries(text: str) -> int:
+    """Return about how many entries a JSON text has, or 0 if it does not begin like an export."""
+    first = _LIKE_JSON_EXPORT.match(text) and _REST_OF_ENTRY.search(text)
+    if not first or not first["end"]:
+        return 0
+    return sum(map(text.count, ('"key"', '"Key"', '"KEY"')))
+
+
+def parse_yaml(file: TextFile, number: int) -> tuple[Any, Any]:
+    """Return the document with this ``number``, counted from 1, and its root node. With the number
+    0, the file must have at most one document. An empty file gives None for both.
+    """
+    text = file.text()
+    if file.lacks_last_line_end:  # A line end would become part of a block scalar.
+        text = text.removesuffix("\n")
+    if yaml_text.has_more_values(text, MAX_SETTINGS):
+        raise too_many()
+    found = yaml_text.documents(text)
+    if number > len(found) or (not number and len(found) > 1):
+        lines = ", ".join(f"{each} at line {root.start_mark.line + 1}" for each, (_, root) in enumerate(found[:9], 1))
+        raise BadInput(f"choose one of its {len(found)} YAML documents with --document N ({lines or 'none'})")
+    document, root = found[max(number, 1) - 1] if found else (None, None)
+    yaml_text.reject_dropped_values(text, root)
+    return document, root
+
+
+def parse_toml(file: TextFile) -> dict[str, Any]:
+    """Return the settings in a TOML file."""
+    text = file.text()
+    if toml_exceeds(text, MAX_SETTINGS):
+        raise too_many()
+    return toml_text.parse(text)
+
+
+def text_of_env(file: TextFile) -> str:
+    """Return the text of a file of ``NAME=value`` lines. Its dialect is for the caller to choose."""
+    text = file.text()
+    if env_exceeds(text, MAX_SETTINGS):
+        raise too_many()
+    return text
+
+
+def settings(document: dict[str, Any]) -> Iterator[tuple[int, ImportedKey]]:
+    """Yield a key for each value, with the line number 0. Nested names are joined by slashes."""
+    _check_size(document)
+    for key, data in flat_settings(document, MAX_VALUE_BYTES_LIMIT):
+        yield 0, ImportedKey(key, data)
+
+
+def _check_size(document: dict[str, Any]) -> None:
+    waiting: list[Any] = [document]
+    for _ in range(MAX_SETTINGS):
+        value = waiting.pop()
+        if isinstance(value, dict | list):
+            waiting += value.values() if isinstance(value, dict) else value
+        if not waiting:
+            return
+    raise too_many()
+
+
+def too_many(line: int = 0) -> BadInput:
+    """Return the error for a file, or a line, with too many values."""
+    return BadInput(f"expected at most {MAX_SETTINGS} settings, counting each item of a list. Split the file", line)

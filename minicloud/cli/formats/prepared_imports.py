@@ -1,0 +1,89 @@
+"""Checks all keys of an import, and converts them to the lines of an export, which nodes accept."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Callable, Iterator, Sequence
+from typing import IO, Any
+
+import msgspec
+
+from minicloud.cli.formats.import_files import PROGRESS_KEYS, Entries, check_limits
+from minicloud.common.durations import format_ttl
+from minicloud.inputs.entries import ImportedKey
+
+_encode = msgspec.json.Encoder().encode
+
+
+class PreparedImport:
+    """The lines to send. They are kept in a temporary file, because there may be gigabytes of them."""
+
+    def __init__(self, lines: IO[bytes]) -> None:
+        self.lines = lines
+        self.skipped = 0
+        """How many keys of the file were not selected."""
+        self.lacks_locks = False
+        """Whether locks were among the selected keys. They are left out."""
+        self.largest = ImportedKey("", b"")
+        """The entry with the longest value."""
+        self._origins = array("Q")
+        """For each prepared line, the number of its line in the user's file, or 0 if that is
+        unknown.
+        """
+
+    def __len__(self) -> int:
+        return len(self._origins)
+
+    def add(self, entries: Entries, only: Sequence[str], prefix: str, show: Callable[[], object]) -> None:
+        """Add the keys that begin with one of the prefixes in ``only``, or all keys if ``only`` is
+        empty. Put ``prefix`` before each key. Raises BadInput and OSError.
+        """
+        selected = tuple(only) or ("",)
+        for count, (line, entry) in enumerate(entries):
+            if not count % PROGRESS_KEYS:
+                show()
+            if not entry.key.startswith(selected):
+                self.skipped += 1
+                continue
+            if entry.is_lock:
+                self.lacks_locks = True
+                continue
+            key = prefix + entry.key
+            value = entry.value
+            check_limits(key, value, line)
+            if len(value) > len(self.largest.value):
+                self.largest = ImportedKey(key, value)
+            self.lines.write(_line(key, value, entry.ttl_ms, entry.flags))
+            self._origins.append(line)
+        self.lines.seek(0)
+
+    def keys(self) -> Iterator[str]:
+        """Yield the keys."""
+        self.lines.seek(0)
+        return (msgspec.json.decode(line)["key"] for line in self.lines)
+
+    def origin(self, position: int) -> str:
+        """Say where the prepared line at ``position``, counted from 0, is in the user's file."""
+        if line := self._origins[position]:
+            return f"Line {line}"
+        return next(f"The key {key!r}" for each, key in enumerate(self.keys()) if each == position)
+
+
+def _line(key: str, value: bytes, ttl_ms: int, flags: int) -> bytes:
+    """Return the line of an export for a key. If the key has no flags, the line uses only fields
+    that every release accepts.
+    """
+    fields: dict[str, Any] = {"key": key}
+    if flags:
+        # A node refuses ``value`` together with ``flags``, because that looks like Consul's export,
+        # in which ``value`` is base64.
+        fields["flags"] = flags
+        fields["value_base64"] = value
+    else:
+        try:
+            fields["value"] = value.decode("utf-8")
+        except UnicodeDecodeError:
+            fields["value_base64"] = value
+    if ttl_ms:
+        fields["expires_in"] = format_ttl(ttl_ms / 1000)
+    return _encode(fields) + b"\n"
