@@ -1,14 +1,68 @@
-"""The wording of the errors and remarks about changes that an undo cannot take back (revert)."""
+"""The errors and remarks about changes that an undo cannot take back (revert)."""
 
 from __future__ import annotations
 
+from typing import Any
+
 from minicloud.common.revision_lists import format_revisions
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.history.plans import EditPlan, LeftOut
 from minicloud.web.limits import KEYS_IN_DETAIL
+from minicloud.web.moments import Reach, reach_of
 from minicloud.web.problems import OBSTACLES
+from minicloud.web.request import KvRequest
+from minicloud.web.rewriting.documents import left_out_keys
+from minicloud.web.rewriting.options import UndoOptions
+from minicloud.web.site import Site
 
 
-def advice(plan: EditPlan) -> str:
+async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -> Problem:
+    """Return the error for an undo that cannot take back everything.
+
+    The error is a 409 if a key has changed or is in use, and otherwise a 410. Both name the
+    keys.
+    """
+    advice = _advice(plan)
+    fields: dict[str, Any] = {
+        "keys": left_out_keys(plan),
+        "key_count": len(plan.left_out),
+        "partial_helps": bool(plan.edits),
+    }
+    blocking = next((each for each in plan.left_out if each.reason != "unknown"), None)
+    if blocking is not None:
+        record = site.node.store.get(blocking.key)
+        current_revision = None if record is None else record.revision
+        detail = f"{_keys_in_the_way(plan.left_out)}. {advice}"
+        return Code.CONFLICT(detail, key=blocking.key, current_revision=current_revision, **fields)
+    if names_only_empty_revisions(plan, request.options):
+        detail = f"{empty_revisions(plan)} {advice}"
+        fields |= {"known_since_time": None, "keeps_history": bool(site.node.store.history.rules)}
+        return Code.NOT_KEPT(detail, key=None, known_since=None, **fields)
+    key = plan.left_out[0].key if plan.left_out else None
+    fault = _what_is_unknown(plan, request.options.by)
+    return (await _reach(site, request, plan, key)).problem(fault, advice, key=key, **fields)
+
+
+async def _reach(site: Site, request: KvRequest[UndoOptions], plan: EditPlan, key: str | None) -> Reach:
+    """Return how far back the history goes for the keys of this undo."""
+    if request.options.named_revisions and key is not None:
+        reach = await reach_of(site, request, key, is_prefix=False)
+    else:
+        reach = await reach_of(site, request, request.options.name, is_prefix=not request.options.key)
+    if reach.earliest is not None and reach.earliest.revision <= plan.at:
+        # The history has the values of that moment, so what it lacks is their authors. An error
+        # that named an earliest moment would mislead the user, who has not gone back further
+        # than that.
+        return Reach(reach.keeps_history, None)
+    return reach
+
+
+def names_only_empty_revisions(plan: EditPlan, options: UndoOptions) -> bool:
+    """Return whether the request names revisions, and none of them has changed a permanent key."""
+    return bool(plan.empty_revisions) and len(plan.empty_revisions) == len(options.named_revisions)
+
+
+def _advice(plan: EditPlan) -> str:
     """Return the closing sentences of the error message for an undo that cannot be carried out.
 
     If some keys could be reverted, the text suggests the parameter ``partial``, which reverts only
@@ -20,7 +74,7 @@ def advice(plan: EditPlan) -> str:
     return f"Nothing was changed. With partial, the undo takes back the other {keys}."
 
 
-def keys_in_the_way(left_out: list[LeftOut]) -> str:
+def _keys_in_the_way(left_out: list[LeftOut]) -> str:
     """Return the first sentence of a 409, which names the keys that block the undo."""
     reasons = {**OBSTACLES, "unknown": "has an unknown history"}
     text = ", ".join(f"{each.key!r} {reasons[each.reason]}" for each in left_out[:KEYS_IN_DETAIL])
@@ -29,7 +83,7 @@ def keys_in_the_way(left_out: list[LeftOut]) -> str:
     return f"{len(left_out)} keys cannot be taken back: {text}{_and_more(left_out)}"
 
 
-def what_is_unknown(plan: EditPlan, author: str) -> str:
+def _what_is_unknown(plan: EditPlan, author: str) -> str:
     """Return the start of a 410's message, which says what the history no longer has."""
     if plan.left_out:
         names = ", ".join(repr(each.key) for each in plan.left_out[:KEYS_IN_DETAIL])
