@@ -11,7 +11,7 @@ from twisted.web._newclient import ParseError, RequestNotSent
 from twisted.web.client import RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed, ResponseNeverReceived
 
 from minicloud.http.outgoing.bodies import BodyCancelled, BodyTooLong
-from minicloud.http.outgoing.sender import InvalidRequest, never_sent, reason_of, was_cancelled
+from minicloud.http.outgoing.failures import InvalidRequest, never_sent, reason_of, was_cancelled
 from minicloud.http.outgoing.tls_endpoint import HandshakeFailed
 from tests.support.scripted_servers import Network
 

@@ -20,7 +20,8 @@ from minicloud.common.limits import CONNECT_TIMEOUT_S
 from minicloud.common.tls.contexts import client_context
 from minicloud.common.tls.errors import UntrustedCertificate
 from minicloud.http.outgoing.connecting import HttpEndpoints
-from minicloud.http.outgoing.sender import NotSent, never_sent, reason_of, was_cancelled
+from minicloud.http.outgoing.failures import never_sent, reason_of, was_cancelled
+from minicloud.http.outgoing.sender import NotSent
 from minicloud.http.outgoing.tls_endpoint import HANDSHAKE_TIMEOUT_S, HandshakeFailed, why_it_failed
 from tests.support.certificates import Authority
 
