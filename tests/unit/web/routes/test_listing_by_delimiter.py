@@ -10,7 +10,7 @@ from minicloud.kv.commands import Put
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
 from minicloud.web.limits import MAX_PAGE_BYTES
-from minicloud.web.routes.listing import count_below, entries
+from minicloud.web.listings.delimiters import count_below, entries
 
 KEYS = [
     "a",
