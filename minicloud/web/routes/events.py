@@ -32,5 +32,5 @@ def get_events(site: Site, request: KvRequest[EventsOptions]) -> Response:
     options = request.options
     if options.as_json:
         return json_response(site.events.document(options, _POLLED_BY in request.headers))
-    site.event_streams.take(request)
+    site.slots.event_streams.take(request)
     return site.events.stream()

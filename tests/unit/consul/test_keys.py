@@ -73,7 +73,7 @@ def test_a_long_list_is_streamed_at_one_revision_and_waits_for_its_turn(consul, 
     keys = [folder + name for folder in folders for name in "ab"]
     consul.world.fill(["o", *keys, "q"])
     assert document(consul.streamed(consul.send("GET", "kv/p/?keys&separator=/"))) == folders
-    monkeypatch.setattr(consul.world.servers[consul.world.id_of("follower")].application.exports, "limit", 0)
+    monkeypatch.setattr(consul.world.servers[consul.world.id_of("follower")].application.slots.exports, "limit", 0)
     connection = consul.blocked("kv/p/?recurse")
     monkeypatch.undo()
     assert has_response(consul.send("GET", "kv/p/?keys")) is False, "it would pass the one that waits"
@@ -81,7 +81,9 @@ def test_a_long_list_is_streamed_at_one_revision_and_waits_for_its_turn(consul, 
     consul.world.wait_for(lambda: has_response(connection), "the head")
     consul.delete("kv/p/?recurse")
     assert [each["Key"] for each in document(consul.streamed(connection))] == keys
-    consul.world.wait_for(lambda: not consul.world.servers[consul.world.id_of("follower")].application.exports, "freed")
+    consul.world.wait_for(
+        lambda: not consul.world.servers[consul.world.id_of("follower")].application.slots.exports, "freed"
+    )
 
 
 def test_a_prefix_is_deleted_whole_however_many_keys_it_has(consul, monkeypatch):

@@ -54,7 +54,7 @@ def test_exports_that_nobody_reads_leave_room_for_a_backup(make_world):
     world = make_world(auth_token=TOKEN, auth_reads=True)
     greedy = new_token(world, "greedy") | {"Accept": "application/x-ndjson"}
     site = world.servers[world.id_of("leader")].application
-    for _ in range(site.exports.limit):
+    for _ in range(site.slots.exports.limit):
         connection = world.connect()
         connection.read_once()
         connection.request("GET", "/kv?stale", greedy)

@@ -108,7 +108,7 @@ def test_forget_says_what_it_has_removed_and_what_stays(world, node):
 
 def test_only_a_few_large_forgets_run_at_a_time_and_no_export_keeps_them_out(world, monkeypatch):
     monkeypatch.setattr("minicloud.web.moments.FREE_SEARCH_STEPS", 1)
-    monkeypatch.setattr(world.servers[world.id_of("leader")].application.exports, "limit", 0)
+    monkeypatch.setattr(world.servers[world.id_of("leader")].application.slots.exports, "limit", 0)
     prefixes = [f"app{number}/" for number in range(MAX_LARGE_FORGETS + 1)]
     for prefix in prefixes:
         world.put(f"{prefix}password", b"hunter2")
@@ -124,7 +124,7 @@ def test_only_a_few_large_forgets_run_at_a_time_and_no_export_keeps_them_out(wor
 def test_forgetting_one_key_stops_counting_the_keys_below_it_and_needs_no_slot(world, monkeypatch):
     monkeypatch.setattr("minicloud.kv.history.reads.MAX_SEARCHED", 1)
     monkeypatch.setattr("minicloud.web.routes.retention.MAX_NAMED_KEYS", 15)
-    monkeypatch.setattr(world.servers[world.id_of("leader")].application.large_forgets, "limit", 0)
+    monkeypatch.setattr(world.servers[world.id_of("leader")].application.slots.large_forgets, "limit", 0)
     world.fill(["db", "db2", "other", *(f"db/{number}" for number in range(20))])
     assert world.ask("POST", "/forget?key=db").json["keys_below"] == 15
     assert world.ask("POST", "/forget?key=db/1").json["keys_below"] == 10

@@ -81,7 +81,7 @@ def test_only_a_watch_that_would_need_a_forgotten_value_gets_410(world, monkeypa
     later = Watcher(world, f"?prefix=app/&from={refused.json['compacted_revision']}")
     assert [name for name, _, _ in later.until(1)] == ["delete"]
     assert len(Watcher(world, f"?prefix=other/&from={start}").until(100)) == 100
-    assert (world.node().watchers, len(world.servers[world.id_of("leader")].application.exports)) == (2, 0)
+    assert (world.node().watchers, len(world.servers[world.id_of("leader")].application.slots.exports)) == (2, 0)
 
 
 def test_after_a_forget_a_mirror_catches_up_and_a_watch_fails(world, client_of):
@@ -244,7 +244,7 @@ def test_a_stream_names_its_cluster(world, node):
 
 def fill_and_allow_one_listing(world):
     world.fill(f"many/{number}" for number in range(MAX_BLOCK_KEYS + 1))
-    exports = world.servers[world.id_of("leader")].application.exports
+    exports = world.servers[world.id_of("leader")].application.slots.exports
     exports.limit = 1
     return exports
 
