@@ -1,0 +1,112 @@
+"""Requests the streams of one watch: which server to ask, and how long to pause between tries."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import evolve
+
+from minicloud.client.arguments import plain_text
+from minicloud.client.errors import FailedAttempt
+from minicloud.client.requests import ClientRequest, query
+from minicloud.client.routing.router import Router, TimedResponse
+from minicloud.client.routing.timeouts import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from minicloud.client.streams.position import WatchPosition
+from minicloud.client.transports.interface import NodeResponse, Transport
+
+
+class Connector:
+    """Sends the requests of one watch. The arguments are as in ``ResumingWatch``."""
+
+    def __init__(
+        self, router: Router, transport: Transport, timeout_s: float, watched: Mapping[str, str], *, is_timed: bool
+    ) -> None:
+        self._router = router
+        self._transport = transport
+        self._timeout_s = timeout_s
+        self._watched = {name: plain_text(text) for name, text in watched.items()}
+        self._is_timed = is_timed
+        self._pause_s = FIRST_PAUSE_S
+        self._failed_servers: tuple[str, ...] = ()
+        """The servers that have failed since the last heartbeat, in the order of their failures.
+        The watch needs its own list, because any other call can change the router's order.
+        """
+        self.failures: dict[str, FailedAttempt] = {}
+        """The failed attempt at each server, during the current or latest ``request_stream``."""
+
+    @property
+    def label(self) -> str:
+        """What is watched, such as ``prefix 'app/'``."""
+        return ", ".join(f"{name} {text!r}" for name, text in self._watched.items())
+
+    async def request_stream(self, position: WatchPosition) -> TimedResponse:
+        """Ask the servers for a stream that continues at ``position``. Raises Unavailable."""
+        self.failures = {}
+        return await self._router.timed_call(self._request(position), self._timeout_s, self.failures)
+
+    async def ask_other_servers(self, position: WatchPosition, compacted: NodeResponse) -> TimedResponse | None:
+        """After a 410, return a stream from another server that still has the changes, if there is one.
+
+        Nodes keep different amounts of changes. For example, a restarted node has only the changes
+        since its last snapshot. However, a node that is cut off or was removed may still have the
+        old changes only because it receives no new ones, and a watch there would be stuck. So
+        accept another server only if it has reached the revision of the server that sent the 410.
+        """
+        request = self._request(position)
+        reached = compacted.header("Minicloud-Revision")
+        if reached.isascii() and reached.isdigit():
+            if position.is_beyond(int(reached)):
+                return None
+            request = evolve(request.with_query(f"min_revision={reached}"), waits=True)
+        for server in self._router.configured:
+            if server == compacted.server:
+                continue
+            sent_at = self._transport.now()
+            outcome = await self._router.send_once(server, request, self._timeout_s)
+            if not isinstance(outcome, FailedAttempt) and outcome.status == 200:
+                return TimedResponse(outcome, sent_at)
+        return None
+
+    def _request(self, position: WatchPosition) -> ClientRequest:
+        headers = [("Accept", "text/event-stream")]
+        if position.resume_id:
+            headers.append(("Last-Event-ID", position.resume_id))
+        if self._is_timed:
+            headers.append(("Minicloud-Heartbeat", "timed"))
+        target = "/watch" + query(self._watched, ["initial"] if position.is_listing else [])
+        return ClientRequest(
+            "GET",
+            target,
+            tuple(headers),
+            streams=True,
+            waits=position.is_listing,
+            avoids=self._failed_servers,
+            needs="0.2",
+        )
+
+    # The order of the servers
+
+    def demote(self, server: str) -> None:
+        """Make this watch, and all other calls of the client, try the other servers first."""
+        self._router.order.demote(server)
+        self._router.folder.note_failure(server)
+        self.avoid(server)
+
+    def avoid(self, server: str) -> None:
+        """Make this watch try the other servers first."""
+        self._failed_servers = (*(each for each in self._failed_servers if each != server), server)
+
+    def forget_failed_servers(self) -> None:
+        """Go back to the router's order of the servers."""
+        self._failed_servers = ()
+
+    # Backoff
+
+    async def pause(self) -> None:
+        """Wait before the next try. Each pause is twice as long as the last, up to a limit."""
+        await self._transport.pause(self._pause_s)
+        self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
+
+    def reset_pause(self) -> None:
+        """Make the next pause a short one again."""
+        self._pause_s = FIRST_PAUSE_S
