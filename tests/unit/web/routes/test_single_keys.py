@@ -1,6 +1,7 @@
 """GET, HEAD, PUT and DELETE of a key."""
 
 import re
+from email.utils import parsedate_to_datetime
 
 import pytest
 
@@ -8,6 +9,7 @@ from minicloud.http.problems import Problem
 from minicloud.kv.commands import ALWAYS, Delete, Put
 from minicloud.node.instruments import Operations
 from minicloud.web.headers import mismatched, not_modified
+from minicloud.web.leader_clock import MAX_DATE_LAG_S
 from minicloud.web.limits import MAX_CONDITION_TAGS
 
 
@@ -290,7 +292,8 @@ def test_every_response_has_common_headers(world, method, target, node):
     assert response["Minicloud-Leader"] == world.id_of("leader")
     assert response["Minicloud-Revision"] == str(world.revision(node))
     assert re.fullmatch(rf"{world.id_of(node)}-[0-9a-f]+", response["X-Request-ID"])
-    assert response["Date"] == "Sun, 06 Nov 1994 08:49:37 GMT"
+    # Followers read the clock that stamps the writes from this header.
+    assert 0 <= world.node(node).wall_s() - parsedate_to_datetime(response["Date"]).timestamp() <= MAX_DATE_LAG_S
     assert response["X-Content-Type-Options"] == "nosniff"
     assert "access-control-allow-origin" not in response.headers
 
