@@ -108,7 +108,7 @@ class Membership:
             request.node_id, request.raft_addr, request.http_addr, Suffrage.LEARNER, instance_id=request.instance_id
         )
         self._check_restriction(self._raft.log.configuration, request)
-        if self._replaced_by(member) is not None:
+        if self._old_instance_of(member) is not None:
             if member.node_id == self._node_id:
                 self._driver.links.record_refusal(member.node_id)
                 raise ChangeRejected(
@@ -203,7 +203,7 @@ class Membership:
         network = self._driver.network
         assert network is not None, "a leader always has a network"
         network.ask_if_running(joiner.node_id, joiner.instance_id)
-        while old_instance := self._replaced_by(joiner):
+        while old_instance := self._old_instance_of(joiner):
             check_leads(self._driver)
             liveness = self._liveness(old_instance)
             if liveness is _Liveness.SILENT:
@@ -221,7 +221,7 @@ class Membership:
             await deferLater(self._reactor, TICK_S)
         check_leads(self._driver)
 
-    def _replaced_by(self, joiner: Member) -> Member | None:
+    def _old_instance_of(self, joiner: Member) -> Member | None:
         """Return the member that has the joiner's node id but another data folder, or None."""
         present = self._raft.log.configuration.get(joiner.node_id)
         return present if present is not None and self._is_new_data(present, joiner) else None
