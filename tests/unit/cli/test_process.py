@@ -70,15 +70,16 @@ async def test_every_byte_of_a_value_is_preserved(network: Network, server: Scri
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "limit_ms"),
-    [(("--timeout", "3", "get", "k"), 2750), (("get", "k", "--timeout=7"), 6750), (("get", "k"), 9750)],
+    [(("--timeout", "3", "put", "k", "v"), 2750), (("put", "k", "v", "--timeout=7"), 6750), (("put", "k", "v"), 9750)],
 )
 @pytest_twisted.ensureDeferred
 async def test_the_node_gets_the_timeout_wherever_the_option_stands(
     network: Network, server: Scripted, arguments: tuple[str, ...], limit_ms: int
 ) -> None:
-    server.script[:] = [found(b"v", 1)]
+    """The first attempt of a write gets the whole timeout. That of a read may get less."""
+    server.script[:] = [document({"key": "k", "revision": 1, "created": True})]
     assert await start(*arguments, "-server", f"127.0.0.1:{server.port}").ended == 0
-    timeout_ms = int(network.seen[0].uri.removeprefix("/kv/k?timeout=").removesuffix("ms"))
+    timeout_ms = int(network.seen[0].uri.partition("timeout=")[2].removesuffix("ms"))
     # A busy machine may send the request late. test_timeout.py checks the exact timeouts with a fake clock.
     assert limit_ms - 2500 < timeout_ms <= limit_ms
 
