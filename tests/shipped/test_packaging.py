@@ -179,7 +179,7 @@ REPOSITORY=file:///mnt/repository COMMIT=newest
 
 SHOW_STATE = """\
 node() { curl -sS --cacert prod/client/ca.pem --oauth2-bearer "$(cat prod/client/token)" "https://10.0.0.1:9001$1"; }
-echo "State:" "$(node /raft/status | grep -o '"version":"[^"]*"')" "$(node /kv/password)"
+echo "State:" "$(node /raft/status | grep -o '"version":"[^"]*"')" "$(node /kv/password-of-the-shop)"
 """
 
 
@@ -207,7 +207,7 @@ def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source
         steps += blocks[change] + READY + SHOW_STATE
     output = run_with_systemd(steps, tmp_path, folders | {"repository": repository})
     states = re.findall(r'State: "version":"(.*)" (.*)', output)
-    assert states == [("0.9.0", "hunter2-of-the-shop"), (__version__, "hunter2-of-the-shop")]
+    assert states == [("0.9.0", "hunter2"), (__version__, "hunter2")]
 
 
 SHOP_UNDER_SYSTEMD = """\
