@@ -8,6 +8,12 @@ import runpy
 from math import inf
 
 
+def replace(owner: object, name: str, value: object) -> None:
+    """Patch a name. If a later release has moved it, a plain assignment would silently do nothing."""
+    assert hasattr(owner, name), f"this release has no {name} in {owner}: update {__file__}"
+    setattr(owner, name, value)
+
+
 def hold_back_later_steps() -> None:
     from minicloud.http.problems import Code
     from minicloud.node.stamps import Stamps
@@ -16,16 +22,16 @@ def hold_back_later_steps() -> None:
     def refuse() -> None:
         raise Code.OUTCOME_UNKNOWN("the later steps are held back")
 
-    retention.CompactHistory = refuse  # The request proposes the steps,
-    Stamps.tick = lambda *arguments: None  # and so does the leader at each tick.
+    replace(retention, "CompactHistory", refuse)  # The request proposes the steps,
+    replace(Stamps, "tick", lambda *arguments: None)  # and so does the leader at each tick.
 
 
 def snapshot_only_by_count() -> None:
     """Keep the second part of the recording in the log, however long it takes to write."""
     from minicloud.node import snapshots
 
-    snapshots.FORGET_S = inf
-    snapshots.MIN_LOG_BYTES = inf
+    replace(snapshots, "FORGET_S", inf)
+    replace(snapshots, "MIN_LOG_BYTES", inf)
 
 
 if __name__ == "__main__":
