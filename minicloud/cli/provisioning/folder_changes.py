@@ -64,6 +64,14 @@ class FolderChange:
     hides_from_git: bool = False
     """Whether the cluster's folder itself gets an IGNORE_FILE."""
 
+    def include(self, other: FolderChange) -> None:
+        """Add another change to this one. Its lines come last."""
+        self.new_folders |= other.new_folders
+        self.changed_files |= other.changed_files
+        self.set_aside |= other.set_aside
+        self.lines += other.lines
+        self.hides_from_git |= other.hides_from_git
+
 
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
     """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and click.ClickException.
