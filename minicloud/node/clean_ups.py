@@ -132,14 +132,14 @@ class CleanUps:
 
         The progress is read from the files themselves, so the work continues after a restart.
         """
-        if not self._storage.has_before(index):
+        if not self._storage.may_hold_up_to(index):
             self._clear_forgotten_at_s = None
         elif self._clear_forgotten_at_s is None:
             self._clear_forgotten_at_s = now + FORGET_S
         elif now >= self._clear_forgotten_at_s:
             self._clear_forgotten_at_s = now + FORGET_S
             self._guard(self._storage.drop_covered_log)
-            if self._storage.has_before(index):
+            if self._storage.may_hold_up_to(index):
                 self.request()
 
     def clear_forgotten_results(self, store: Store) -> None:

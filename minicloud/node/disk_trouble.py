@@ -145,7 +145,7 @@ class DiskTrouble:
         """Halt the node if a file is gone or replaced. Raises FolderUnreachable."""
         if not self._driver.is_running or self._conditions.problem(NodeCondition.DATA_LOST):
             return
-        if path := self._driver.storage.lost_file():
+        if path := self._driver.storage.detect_lost_file():
             problem = (
                 f"The data of this node is lost: {path} was deleted, moved or replaced. "
                 "This node serves only reads with ?stale. If a majority has lost its data, "

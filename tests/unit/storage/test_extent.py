@@ -133,7 +133,7 @@ def test_a_missing_log_folder_is_damage_and_a_missing_empty_folder_is_not(tmp_pa
 def test_a_missing_snapshot_is_damage_if_the_log_lacks_its_entries():
     files = stopped()
     storage = open_storage(files)
-    storage.recover(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
+    storage.replace_cluster(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
     storage.close()
     remove_snapshots(files)
     with pytest.raises(Damaged, match="the snapshot at index 1000 is missing"):
@@ -144,7 +144,7 @@ def test_a_recovery_that_found_no_room_leaves_an_intact_folder():
     files = stopped()
     storage = open_storage(files)
     with patch("minicloud.storage.storage.write_identity", side_effect=DiskFull), pytest.raises(DiskFull):
-        storage.recover(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
+        storage.replace_cluster(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
     storage.close()
     assert open_storage(files).recovered.entries == tuple(entries(1, 10))
 
@@ -229,7 +229,7 @@ def change_cluster(storage: Storage) -> None:
 
 
 def recover(storage: Storage) -> None:
-    storage.recover(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
+    storage.replace_cluster(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
 
 
 @pytest.mark.parametrize("work", [first_write, compact, install, overwrite, change_cluster, recover])

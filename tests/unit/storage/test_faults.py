@@ -489,6 +489,6 @@ def test_a_copy_of_the_folder_is_noticed_before_the_first_write_after_a_clean_st
     append_synced(storage, entries(1, 6))
     storage.close()
     storage = open_storage(files)
-    assert storage.lost_file() == ""
+    assert storage.detect_lost_file() == ""
     files.replace_all(files.clone())
-    assert storage.lost_file().endswith(".log")
+    assert storage.detect_lost_file().endswith(".log")

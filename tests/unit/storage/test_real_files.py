@@ -473,8 +473,8 @@ def test_a_folder_that_cannot_be_looked_into_is_not_lost(tmp_path, monkeypatch, 
     with closing(storage):
         with monkeypatch.context() as patch, pytest.raises(FolderUnreachable, match=os.strerror(number)):
             patch.setattr(Path, "stat", fail)
-            storage.lost_file()
-        assert storage.lost_file() == ""
+            storage.detect_lost_file()
+        assert storage.detect_lost_file() == ""
         storage.save_hard_state(HardState(2))
         (tmp_path / "data" / "hard_state").unlink()
-        assert storage.lost_file().endswith("hard_state")
+        assert storage.detect_lost_file().endswith("hard_state")
