@@ -61,7 +61,7 @@ def test_followers_do_not_wait_for_the_answers_to_many_clients(world, monkeypatc
 
 def test_heartbeats_go_first_while_a_read_waits_for_them(world, monkeypatch):
     leader = leader_of(world)
-    monkeypatch.setattr(replication, "_record_round", lambda raft, sender, round_number: None)
+    monkeypatch.setattr(replication, "_record_read_round", lambda raft, sender, round_number: None)
     leader.run("test", lambda: leader.node.begin_read(1.0, lambda error: None))
     assert order_of_events(world, monkeypatch)[0] == "announcement"
 
