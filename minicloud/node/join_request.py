@@ -28,3 +28,8 @@ class JoinRequest:
     cluster_id: str = ""
     """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""
     only: JoinLimit = ""
+
+    @property
+    def is_from_operator(self) -> bool:
+        """Whether an operator asks on the node's behalf. A node itself sends its instance id."""
+        return not self.instance_id

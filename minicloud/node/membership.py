@@ -1,14 +1,18 @@
 """Decides how the configuration changes when nodes join, move or are removed (thesis, chapter 4).
 
 Each data folder has a random *instance id*. The configuration lists it for each member, so the
-leader notices when a member comes back with a different folder.
+leader notices when a member comes back with a different folder. The node with the listed folder is
+then the *old instance*, and the node that asks to join in its place is the *joiner*.
+
+``ConfigurationChanges.commit`` takes a function from the old configuration to the new one. If that
+function raises ChangePending, ``commit`` waits and calls it again.
 """
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, NoReturn
 
 from attrs import evolve
 from twisted.internet.defer import Deferred
@@ -25,6 +29,7 @@ from minicloud.node.join_request import JoinRequest
 from minicloud.node.moves import Moves
 from minicloud.node.settings import TICK_S
 from minicloud.node.transfers import transfer_leadership
+from minicloud.peer.interface import Network
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.errors import ChangePending
 from minicloud.raft.role import Role
@@ -96,6 +101,17 @@ class Membership:
     async def _join(self, request: JoinRequest, deadline_s: float) -> None:
         self._moves.dial_requested_address(request)
         check_leads(self._driver)
+        self._check_cluster(request)
+        self._check_restriction(self._raft.log.configuration, request)
+        if self._old_instance_of(request) is not None:
+            await self._until_old_instance_is_silent(request, deadline_s)
+        before = self._raft.log.configuration.get(request.node_id)
+        await self._changes.commit(lambda old: self._with_joiner(old, request), deadline_s)
+        after = self._raft.log.configuration.get(request.node_id)
+        if before is not None and after is not None:
+            _warn_of_change(before, after)
+
+    def _check_cluster(self, request: JoinRequest) -> None:
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
             # Never take over a node from another cluster. Our cluster may have been created by
@@ -104,27 +120,13 @@ class Membership:
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."
             )
-        member = Member(
-            request.node_id, request.raft_addr, request.http_addr, Suffrage.LEARNER, instance_id=request.instance_id
-        )
-        self._check_restriction(self._raft.log.configuration, request)
-        if self._old_instance_of(member) is not None:
-            if member.node_id == self._node_id:
-                self._driver.links.record_refusal(member.node_id)
-                raise ChangeRejected(
-                    f"The leader already has the id {member.node_id}. Start the new node with another node_id.",
-                    id_in_use=True,
-                )
-            until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
-            await self._until_old_instance_is_silent(member, until_s)
-        before = self._raft.log.configuration.get(member.node_id)
-        await self._changes.commit(lambda old: self._with_joiner(old, member, request), deadline_s)
-        after = self._raft.log.configuration.get(member.node_id)
-        if before is not None and after is not None:
-            _warn_of_change(before, after)
 
     def _check_restriction(self, configuration: Configuration, request: JoinRequest) -> None:
-        """Reject a request that would need a larger change than ``request.only`` allows."""
+        """Reject a request that would need a larger change than ``request.only`` allows.
+
+        A node sets ``only`` in its automatic requests: "move" allows a member new addresses, and
+        "replace" allows it a new data folder. Neither may add a member.
+        """
         if request.only and configuration.get(request.node_id) is None:
             raise ChangeRejected(
                 f"{request.node_id} was removed from the cluster. To add it again: "
@@ -134,102 +136,116 @@ class Membership:
             self._driver.links.record_refusal(request.node_id)
             raise ChangeRejected(f"Another data folder has taken over the id {request.node_id}.")
 
-    def _with_joiner(self, old: Configuration, wanted: Member, request: JoinRequest) -> Configuration | None:
-        """Return the configuration with the joining node, or None if nothing needs to change.
-
-        When a member itself asks to join again, ``request.voter`` is ignored: an operator may have made it a permanent learner.
-        """
-        self._check_restriction(old, request)
-        present = old.get(wanted.node_id)
-        is_from_operator = not request.instance_id
-        gets_vote = request.voter if present is None or is_from_operator else present.auto_promote
-        wanted = evolve(wanted, auto_promote=gets_vote)
-        if present is None:
-            _check_address(old, wanted)
+    def _with_joiner(self, old: Configuration, request: JoinRequest) -> Configuration | None:
+        """Return the configuration with the joining node, or None if nothing needs to change."""
+        self._check_restriction(old, request)  # again, because other changes may have come first
+        member = old.get(request.node_id)
+        if member is None:
+            _check_address(old, request)
             if len(old.members) >= MAX_MEMBERS:
                 raise ChangeRejected(f"A cluster has at most {MAX_MEMBERS} members.")
-            return old.with_member(wanted)
-        if self._is_new_data(present, wanted):
-            return self._with_new_data(old, present, wanted)
+            return old.with_member(_learner(request, request.instance_id, auto_promote=request.voter))
+        if self._has_new_folder(member, request):
+            return self._with_new_folder(old, member, request)
+        return self._with_same_folder(old, member, request)
+
+    def _with_same_folder(self, old: Configuration, member: Member, request: JoinRequest) -> Configuration | None:
+        """Update a member's addresses, and whether it is to be promoted. Return None if neither changes."""
         updated = evolve(
-            present,
-            raft_addr=wanted.raft_addr,
-            http_addr=wanted.http_addr,
-            instance_id=present.instance_id or wanted.instance_id,
-            auto_promote=present.auto_promote if present.suffrage is Suffrage.VOTER else wanted.auto_promote,
+            member,
+            raft_addr=request.raft_addr,
+            http_addr=request.http_addr,
+            instance_id=member.instance_id or request.instance_id,
+            auto_promote=member.auto_promote if member.suffrage is Suffrage.VOTER else _gets_vote(member, request),
         )
-        if updated.addresses == present.addresses:
-            return None if updated.auto_promote == present.auto_promote else old.with_member(updated)
-        if not is_from_operator:
-            self._moves.check_move(old, present, request)
-        elif updated.raft_addr != present.raft_addr:
-            _check_address(old, wanted)
+        if updated.addresses == member.addresses:
+            return None if updated.auto_promote == member.auto_promote else old.with_member(updated)
+        if not request.is_from_operator:
+            self._moves.check_move(old, member, request)
+        elif request.raft_addr != member.raft_addr:
+            _check_address(old, request)
         return old.with_member(updated)
 
-    def _with_new_data(self, old: Configuration, present: Member, wanted: Member) -> Configuration:
+    def _with_new_folder(self, old: Configuration, member: Member, request: JoinRequest) -> Configuration:
         """Return the configuration in which a member starts again as a learner, with a new data folder.
 
         Removing the member and adding it again is done in a single change. With two changes, a
         crash in between could leave the cluster without the member, and with no record of whether
         the member may vote.
         """
-        if self._liveness(present) is not _Liveness.SILENT:
+        if self._liveness(member) is not _Liveness.SILENT:
             raise ChangePending  # the old instance came back while we waited for an earlier change
-        if wanted.raft_addr != present.raft_addr:
-            _check_address(old, wanted)
-        instance_id = wanted.instance_id or self._wrong_instances[wanted.node_id]
-        return self._removal(old, wanted.node_id, force=False).with_member(evolve(wanted, instance_id=instance_id))
+        if request.raft_addr != member.raft_addr:
+            _check_address(old, request)
+        learner = _learner(request, self._joiner_instance_id(request), auto_promote=_gets_vote(member, request))
+        return self._without(old, member.node_id, force=False).with_member(learner)
 
     def _liveness(self, member: Member) -> _Liveness:
         """Return whether a node is running with the member's configured data folder."""
         if self._driver.links.process_of(member) is not None:
             return _Liveness.RUNNING
-        is_healthy = self._raft.is_healthy(member.node_id)
-        if is_healthy is None:
-            return _Liveness.UNKNOWN
-        return _Liveness.RUNNING if is_healthy else _Liveness.SILENT
+        return self._liveness_by_responses(member.node_id)
 
-    async def _until_old_instance_is_silent(self, joiner: Member, until_s: float) -> None:
-        """Wait until the member's old instance stops responding.
+    def _liveness_by_responses(self, node_id: str) -> _Liveness:
+        """Like :meth:`_liveness`, but an open link does not count."""
+        if not self._raft.is_active(node_id):
+            return _Liveness.SILENT
+        return _Liveness.RUNNING if self._raft.is_healthy(node_id) else _Liveness.UNKNOWN
 
-        The old instance is the node whose instance id is in the configuration. The join request may
-        be outdated, so it must not replace an instance that is still running. Raises ChangeRejected
-        if the old instance still responds at ``until_s``.
+    async def _until_old_instance_is_silent(self, request: JoinRequest, deadline_s: float) -> None:
+        """Wait until the old instance stops responding. Raises ChangeRejected if it keeps running.
 
-        A link may stay open after its process has died, so an open link does not prove that the old
-        instance runs. The error therefore has ``id_in_use`` set only if the old instance has
-        answered since the new instance first asked to join.
+        The join request may be outdated, so it must not replace an instance that is still running.
         """
+        if request.node_id == self._node_id:
+            self._driver.links.record_refusal(request.node_id)
+            raise ChangeRejected(
+                f"The leader already has the id {request.node_id}. Start the new node with another node_id.",
+                id_in_use=True,
+            )
+        until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
         network = self._driver.network
         assert network is not None, "a leader always has a network"
-        network.ask_if_running(joiner.node_id, joiner.instance_id)
-        while old_instance := self._old_instance_of(joiner):
+        network.ask_if_running(request.node_id, request.instance_id)  # for _reject_duplicate
+        while old_instance := self._old_instance_of(request):
             check_leads(self._driver)
             liveness = self._liveness(old_instance)
             if liveness is _Liveness.SILENT:
                 break
             if liveness is _Liveness.RUNNING and self._reactor.seconds() >= until_s:
-                self._driver.links.record_refusal(joiner.node_id)
-                id_in_use = False
-                if joiner.instance_id:
-                    id_in_use = network.has_outlived(joiner.node_id, joiner.instance_id)
-                    network.ask_if_running(joiner.node_id, joiner.instance_id)  # for the joiner's next request
-                raise ChangeRejected(
-                    f"{joiner.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
-                    id_in_use=id_in_use,
-                )
+                self._reject_duplicate(request, network)
             await deferLater(self._reactor, TICK_S)
         check_leads(self._driver)
 
-    def _old_instance_of(self, joiner: Member) -> Member | None:
-        """Return the member that has the joiner's node id but another data folder, or None."""
-        present = self._raft.log.configuration.get(joiner.node_id)
-        return present if present is not None and self._is_new_data(present, joiner) else None
+    def _reject_duplicate(self, request: JoinRequest, network: Network) -> NoReturn:
+        """Raise ChangeRejected, because the old instance seems to be running.
 
-    def _is_new_data(self, present: Member, wanted: Member) -> bool:
-        """Return whether the node's data folder differs from the one in the configuration."""
-        actual = wanted.instance_id or self._wrong_instances.get(wanted.node_id, "")
-        return bool(actual and present.instance_id) and actual != present.instance_id
+        A link may stay open after its process has died. The error therefore has ``id_in_use`` set
+        only with proof: the old instance has answered ``ask_if_running`` since the joiner appeared.
+        """
+        self._driver.links.record_refusal(request.node_id)
+        has_answered = False
+        if not request.is_from_operator:
+            has_answered = network.has_outlived(request.node_id, request.instance_id)
+            network.ask_if_running(request.node_id, request.instance_id)  # for the joiner's next request
+        raise ChangeRejected(
+            f"{request.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
+            id_in_use=has_answered,
+        )
+
+    def _old_instance_of(self, request: JoinRequest) -> Member | None:
+        """Return the member that has the joiner's node id but another data folder, or None."""
+        member = self._raft.log.configuration.get(request.node_id)
+        return member if member is not None and self._has_new_folder(member, request) else None
+
+    def _has_new_folder(self, member: Member, request: JoinRequest) -> bool:
+        """Return whether the joiner's data folder is known to differ from the member's."""
+        instance_id = self._joiner_instance_id(request)
+        return bool(instance_id and member.instance_id) and instance_id != member.instance_id
+
+    def _joiner_instance_id(self, request: JoinRequest) -> str:
+        """Return the instance id from the request, or else from a refused link; empty if unknown."""
+        return request.instance_id or self._wrong_instances.get(request.node_id, "")
 
     # Removing
 
@@ -241,20 +257,21 @@ class Membership:
                 if self._raft.configuration_index > self._raft.commit_index:
                     raise ChangePending  # the node's removal is not committed yet, so it may still be undone
                 raise UnknownMember(node_id)
-            return self._removal(old, node_id, force)
+            return self._without(old, node_id, force)
 
         return _shielded(self._changes.commit(removal, self._reactor.seconds() + timeout_s))
 
-    def _removal(self, old: Configuration, node_id: str, force: bool) -> Configuration:
+    def _without(self, old: Configuration, node_id: str, force: bool) -> Configuration:
+        """Return the configuration without a member, after checking that enough voters remain."""
         rest = old.without(node_id)
         if not old.is_voter(node_id):
             return rest
         if not rest.voters:
             raise ChangeRejected(f"{node_id} is the last voter. It cannot be removed, not even with force.")
-        health = [self._raft.is_healthy(voter) for voter in rest.voters]
-        healthy = health.count(True)
+        liveness = [self._liveness_by_responses(voter) for voter in rest.voters]
+        healthy = liveness.count(_Liveness.RUNNING)
         if healthy < rest.quorum and not force:
-            if None in health:
+            if _Liveness.UNKNOWN in liveness:
                 raise ChangePending  # wait: the health of all voters will be known within an election timeout
             raise QuorumAtRisk(
                 f"Without {node_id}, only {healthy} of {len(rest.voters)} voters would be healthy, and {rest.quorum} are needed."
@@ -263,25 +280,17 @@ class Membership:
 
     # Changes that the leader makes by itself
 
-    def promote(self) -> None:
-        """On the leader, promote a learner that has caught up. Called at each tick."""
-        if self._raft.role is not Role.LEADER:
-            return
-        learner = self._raft.caught_up_learner()
-        if learner is None:
-            return
-        instance_id = learner.instance_id or self._instances.get(learner.node_id, "")
-        voter = evolve(learner, suffrage=Suffrage.VOTER, instance_id=instance_id)
-        if self._changes.try_to_begin(self._raft.configuration.with_member(voter)):
-            _log.info("node {peer} has caught up and becomes a voter", peer=learner.node_id)
+    def tick(self) -> None:
+        """On the leader, try to begin each change that is due."""
+        for change in (self._identify_learner, self._record_move, self._promote_learner, self._raise_format):
+            if self._raft.role is Role.LEADER:
+                change()
 
-    def identify(self) -> None:
-        """On the leader, add a learner's missing instance id to the configuration. Called at each tick.
+    def _identify_learner(self) -> None:
+        """Add a learner's missing instance id to the configuration.
 
         Without the id, the leader would not notice if the learner came back with an empty data folder.
         """
-        if self._raft.role is not Role.LEADER:
-            return
         configuration = self._raft.configuration
         for member in configuration.members:
             if member.suffrage is Suffrage.VOTER or member.instance_id or not self._raft.is_healthy(member.node_id):
@@ -290,10 +299,8 @@ class Membership:
                 self._changes.try_to_begin(configuration.with_member(evolve(member, instance_id=instance_id)))
                 return
 
-    def record_moves(self) -> None:
-        """On the leader, record the new addresses of a member that has moved. Called at each tick."""
-        if self._raft.role is not Role.LEADER:
-            return
+    def _record_move(self) -> None:
+        """Record the new addresses of a member that has moved."""
         moved = self._moves.next_move()
         if moved is None:
             return
@@ -301,13 +308,23 @@ class Membership:
         if before is not None and self._changes.try_to_begin(self._raft.configuration.with_member(moved)):
             _warn_of_change(before, moved)
 
-    def raise_format(self) -> None:
-        """Switch the cluster to the newest wire format that all members understand. Called at each tick.
+    def _promote_learner(self) -> None:
+        """Promote a learner that has caught up."""
+        learner = self._raft.caught_up_learner()
+        if learner is None:
+            return
+        instance_id = learner.instance_id or self._instances.get(learner.node_id, "")
+        voter = evolve(learner, suffrage=Suffrage.VOTER, instance_id=instance_id)
+        if self._changes.try_to_begin(self._raft.configuration.with_member(voter)):
+            _log.info("node {peer} has caught up and becomes a voter", peer=learner.node_id)
+
+    def _raise_format(self) -> None:
+        """Switch the cluster to the newest wire format that all members understand.
 
         After the switch, a node that is too old for this format is rejected and told why.
         """
         configuration = self._raft.configuration
-        if configuration.format >= FORMAT or self._raft.role is not Role.LEADER:
+        if configuration.format >= FORMAT:
             return
         newest = min((self._format_of(member) for member in configuration.members), default=FIRST_FORMAT)
         if newest <= configuration.format:
@@ -331,16 +348,29 @@ class Membership:
         return _shielded(transfer_leadership(self._driver, self._reactor, node_id, self._reactor.seconds() + timeout_s))
 
 
+def _learner(request: JoinRequest, instance_id: str, *, auto_promote: bool) -> Member:
+    addresses = request.raft_addr, request.http_addr
+    return Member(request.node_id, *addresses, Suffrage.LEARNER, instance_id=instance_id, auto_promote=auto_promote)
+
+
+def _gets_vote(member: Member, request: JoinRequest) -> bool:
+    """Return whether a member that joins again is to be promoted once it has caught up.
+
+    The member's own wish is ignored, because an operator may have made it a permanent learner.
+    """
+    return request.voter if request.is_from_operator else member.auto_promote
+
+
 def _warn_of_change(old: Member, new: Member) -> None:
     """Log a warning if a member has a new data folder or new addresses.
 
     Either change may mean that another machine was given the member's id by mistake.
     """
     names: dict[str, Any] = {"peer": new.node_id, "old": old.raft_addr, "new": new.raft_addr}
-    has_new_data = old.instance_id not in ("", new.instance_id)
-    if has_new_data and old.raft_addr == new.raft_addr:
+    has_new_folder = old.instance_id not in ("", new.instance_id)
+    if has_new_folder and old.raft_addr == new.raft_addr:
         _log.warn("node {peer} has a new data folder, and starts again as a learner", peer=new.node_id)
-    elif has_new_data:
+    elif has_new_folder:
         _log.warn(
             "the machine at {new} has taken over the id {peer} with a new data folder; the one at {old} is out", **names
         )
@@ -348,12 +378,12 @@ def _warn_of_change(old: Member, new: Member) -> None:
         _log.warn("node {peer} has moved from {old} to {new}, with HTTP at {http}", http=new.http_addr, **names)
 
 
-def _check_address(old: Configuration, wanted: Member) -> None:
+def _check_address(old: Configuration, request: JoinRequest) -> None:
     """Reject a Raft address that another member uses."""
     for other in old.members:
-        if other.node_id != wanted.node_id and other.raft_addr == wanted.raft_addr:
+        if other.node_id != request.node_id and other.raft_addr == request.raft_addr:
             raise ChangeRejected(
-                f"{wanted.raft_addr} is the address of {other.node_id}. If {wanted.node_id} replaces that node, remove "
+                f"{request.raft_addr} is the address of {other.node_id}. If {request.node_id} replaces that node, remove "
                 f"{other.node_id} first."
             )
 
