@@ -94,11 +94,11 @@ class MemberClient:
             # leave out the error's detail: it may quote the path, and the path may contain a secret
             # that a proxy expects.
             detail = "" if urlsplit(base).path or error.response.status == 200 else _detail(error.response.body)
-            return MemberReport(base, silence=f"{error}{detail}")
+            return MemberReport(base, error=f"{error}{detail}")
         except RequestFailed as error:
-            return MemberReport(base, silence=_why(base, error), is_absent=found_no_server(error))
+            return MemberReport(base, error=_why(base, error), is_absent=found_no_server(error))
         if not all(map(is_id, (status.node_id, status.cluster_id or "none", *status.members, *status.suspended_for))):
-            return MemberReport(base, silence="it does not respond like a minicloud node")
+            return MemberReport(base, error="it does not respond like a minicloud node")
         return MemberReport(
             base,
             node_id=status.node_id,

@@ -5,7 +5,7 @@ import itertools
 import pytest
 from attrs import evolve
 
-from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide, decide_member, suspension
+from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide, decide_member, suspension_message
 
 EMPTY = OwnState("node1", bootstrap=True, data_dir="data/node1")
 OURS = OwnState("node1", True, True, "data/node1", "ours", frozenset({"node1", "node2"}), has_stored=True)
@@ -144,7 +144,7 @@ def test_a_node_leaves_its_own_cluster_for_another_only_if_it_stored_nothing() -
     )
     kept = decide(OURS, (MEMBER,))
     assert kept.action is Action.SUSPEND
-    message = suspension(OURS, {"theirs": kept.reason})
+    message = suspension_message(OURS, {"theirs": kept.reason})
     assert "?stale" in message
     assert "move data/node1 away" in message
 
