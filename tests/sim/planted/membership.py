@@ -86,7 +86,7 @@ def wiped_node_votes(patcher: Patcher) -> None:
 
 @bug("A second process with a member's data folder gets its links.")
 def clone_is_accepted(patcher: Patcher) -> None:
-    patcher.set(PeerLinks, "_duplicate_problem", lambda links, remote: None)
+    patcher.set(PeerLinks, "_links_duplicated_by", lambda links, remote: [])
     old_copy_is_accepted.plant(patcher)
 
 

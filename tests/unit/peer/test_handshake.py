@@ -149,7 +149,7 @@ def test_without_a_secret_on_both_sides_there_are_no_proofs():
 def test_the_dialler_rejects_an_acceptor_with_another_secret(ours, theirs):
     mine, other, lines = shake(dialler(secret=ours), acceptor(secret=theirs))
     assert mine.cause is Cause.WRONG_SECRET and mine.remote is None
-    assert other.cause is Cause.REJECTED and other.rejection.code == "wrong_secret"
+    assert other.cause is Cause.REJECTED and other.their_rejection.code == "wrong_secret"
     told = "different secrets" if ours and theirs else "only one of the two nodes has a cluster_secret"
     assert told in mine.detail and told in other.detail, "both sides get the reason"
     assert [type(line) for line in lines] == [Hello, Challenge, Rejection], "the dialler sends no proof to a stranger"
@@ -237,7 +237,7 @@ def test_a_proof_is_hmac_sha256_and_compared_in_constant_time(monkeypatch):
 def test_a_peer_of_another_cluster_is_rejected():
     ours, theirs, lines = shake(dialler(cluster_id="c1"), acceptor(cluster_id="c2"))
     assert theirs.cause is Cause.WRONG_CLUSTER and "c2" in theirs.detail
-    assert ours.cause is Cause.REJECTED and ours.rejection.code == "wrong_cluster"
+    assert ours.cause is Cause.REJECTED and ours.their_rejection.code == "wrong_cluster"
     assert [type(line) for line in lines] == [Hello, Rejection]
 
 
@@ -251,7 +251,7 @@ def test_the_dialler_rejects_a_challenge_of_another_cluster():
 def test_a_dialler_without_a_cluster_is_rejected():
     ours, theirs, _ = shake(dialler(cluster_id=""), acceptor())
     assert theirs.cause is Cause.WRONG_CLUSTER
-    assert ours.rejection.code == "wrong_cluster"
+    assert ours.their_rejection.code == "wrong_cluster"
 
 
 def test_an_acceptor_without_a_cluster_accepts_the_diallers():
@@ -265,7 +265,7 @@ def test_the_dialler_rejects_another_instance_and_reports_it():
     ours, theirs, _ = shake(dialler(instance_id="old-disk"), acceptor())
     assert ours.cause is Cause.WRONG_INSTANCE
     assert ours.remote == remote("n2")
-    assert theirs.rejection.code == "wrong_instance"
+    assert theirs.their_rejection.code == "wrong_instance"
 
 
 def test_the_dialler_accepts_the_instance_that_it_expects():
@@ -276,7 +276,7 @@ def test_a_rejected_dialler_gets_the_reason_from_an_authenticated_acceptor():
     reason = RejectionReason(Cause.NOT_MEMBER, "no member", 12)
     ours, theirs, _ = shake(dialler(), acceptor(admit=lambda remote: reason))
     assert theirs.cause is Cause.NOT_MEMBER and theirs.remote.node_id == "n1"
-    assert ours.rejection == Rejection("not_member", "no member", 12)
+    assert ours.their_rejection == Rejection("not_member", "no member", 12)
     assert ours.remote == remote("n2")
 
 

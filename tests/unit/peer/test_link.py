@@ -142,7 +142,7 @@ def test_a_link_can_be_closed_or_fail_twice():
     ours, _ = established_pair(owner)
     ours.close()
     ours.close()
-    ours._take_oversize(1)
+    ours._receive_oversize(1)
     assert owner.calls == ["opened", "established"]
 
 

@@ -334,5 +334,5 @@ def test_the_proof_of_a_token_is_different_on_each_link(world):
     for node in nodes:
         node.links.use_tokens(["the same token"])
     world.advance(0.1)
-    proofs = [proof for node in nodes for link in node.links._open for proof in link._token_proofs]
+    proofs = [proof for node in nodes for link in node.links._open for proof in link._their_token_proofs]
     assert len(proofs) == len(set(proofs)) == 4
