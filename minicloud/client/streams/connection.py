@@ -44,7 +44,7 @@ class WatchConnection:
     """When the node sent that heartbeat, converted to this machine's clock."""
 
     @property
-    def is_left(self) -> bool:
+    def is_ended_by_client(self) -> bool:
         """Whether this client has decided to stop reading the stream."""
         return self.is_replaced or bool(self.why_abandoned)
 
