@@ -67,11 +67,6 @@ class CleanUps:
 
     # The phases
 
-    @property
-    def is_writing(self) -> bool:
-        """Whether a snapshot is being written that is a clean-up."""
-        return self._phase is _Phase.WRITING
-
     def request(self) -> None:
         """Ask for a clean-up as soon as possible."""
         self._is_requested = True

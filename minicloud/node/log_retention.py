@@ -117,15 +117,15 @@ class LogRetention:
 
     # After a Forget
 
-    def forget_applied(self, index: int) -> None:
+    def note_applied_forget(self, index: int) -> None:
         """Record when the Forget at ``index`` was applied. Repeating the call changes nothing."""
         newest = self._recent_forgets[-1].log_index if self._recent_forgets else self._overdue_index
         if index > newest:
             self._recent_forgets.append(_SeenForget(index, self._now()))
 
-    def forget_covered(self, index: int) -> None:
+    def note_forget_in_snapshot(self, index: int) -> None:
         """Record that the newest snapshot covers the Forget at ``index``, and compact the log."""
-        self.forget_applied(index)
+        self.note_applied_forget(index)
         self._covered_index = max(self._covered_index, index)
         self.drop_forgotten()
 
