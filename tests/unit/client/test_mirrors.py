@@ -384,6 +384,21 @@ def test_a_start_that_is_cancelled_leaves_the_mirror_to_the_other(network, node)
     network.result(mirror.close())
 
 
+def test_a_start_that_ends_late_hides_no_change_from_wait(network, node):
+    mirror = network.client(A).mirror("app/")
+    start = network.start(mirror.start())
+    for number in range(int(STALE_AFTER_S) + 1):
+        node.send(put(f"key{number}", 1))
+        network.advance(1)
+    node.send(synced(1))
+    assert not start.called, "after a slow listing, it waits for a heartbeat"
+    assert network.result(mirror.wait(0))
+    node.send(put("host", 2, "2", ends_revision=True), timed_heartbeat(STALE_AFTER_S, 2))
+    network.result(start)
+    assert network.result(mirror.wait(0))
+    network.result(mirror.close())
+
+
 def test_each_start_gets_the_refusal(network):
     network.serve(A, problem(401, "unauthorized"))
     mirror = network.client(A).mirror("app/")
