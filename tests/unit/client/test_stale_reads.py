@@ -1,7 +1,11 @@
 """Stale reads from a node that has not heard from a leader since it started."""
 
+import asyncio
+
+import httpx
 import pytest
 
+from minicloud import AsyncClient
 from tests.support.scripted_servers import document, found, raw
 
 SERVER = "a:9001"
@@ -24,6 +28,18 @@ def test_a_client_warns_once(network, caplog, read, response):
     client = network.client(SERVER)
     network.result(read(client))
     network.result(read(client.with_timeout(5)))
+    (warning,) = caplog.messages
+    assert warning.startswith(f"Stale reads from http://{SERVER} may lack keys")
+
+
+def test_a_read_that_passes_the_queue_of_an_async_client_warns_too(caplog):
+    transport = httpx.MockTransport(lambda request: httpx.Response(200, json={"count": 1}))
+
+    async def read():
+        async with AsyncClient(SERVER, transport=transport) as client:
+            return await client.count(stale=True)
+
+    assert asyncio.run(read()) == 1
     (warning,) = caplog.messages
     assert warning.startswith(f"Stale reads from http://{SERVER} may lack keys")
 
