@@ -12,7 +12,7 @@ from attrs import evolve
 from minicloud.kv.records import Record
 from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.kv.watch_buffer import Position
-from minicloud.raft.configuration import Configuration
+from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.handshake import FORMAT
 from tests.support.memory_files import MachineStopped
@@ -100,6 +100,18 @@ def test_after_a_crash_at_any_step_the_next_start_finishes_the_work(backup) -> N
         if startup.links.listens_on:
             return
     pytest.fail("the bootstrap never ended")
+
+
+def test_the_log_of_a_cluster_that_the_node_was_leaving_does_not_hide_the_backup(backup) -> None:
+    voters = (*FIRST_ENTRY.configuration.members, Member("node2", "10.0.0.2:9011", "10.0.0.2:9001"))
+    crashed = bootstrapping().open()
+    # A node that leaves clears its cluster id first, and its log afterwards.
+    crashed.storage.append([Entry(1, 1, kind=EntryKind.CONFIGURATION, configuration=Configuration(voters, FORMAT))])
+    crashed.storage.sync()
+    startup = bootstrapping(files=crashed.files.kill(), bootstrap_from=backup).start()
+    startup.advance(2)
+    assert startup.storage.identity.cluster_id == "a-cluster"
+    assert len(startup.node.store) == KEYS
 
 
 def test_a_damaged_backup_creates_no_cluster(backup) -> None:
