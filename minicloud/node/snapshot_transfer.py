@@ -335,4 +335,4 @@ class SnapshotReceiver:
         self._transfer = None
         if transfer is not None:
             transfer.incoming.abort()
-            SlicedWork(self._reactor, transfer.restored.free_in_steps(), self._guard)
+            SlicedWork(self._reactor, transfer.restored.free_in_steps(), self._guard).start()
