@@ -12,8 +12,8 @@ measure how long the handshakes take on the clock.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import ContextDecorator
 
 from minicloud.http.limits import ACCEPTED_PER_TURN, MIN_TLS_ACCEPTED_PER_TURN, TLS_HANDSHAKE_SHARE
 
@@ -21,6 +21,24 @@ MAX_BALANCE_S = 1.0 * TLS_HANDSHAKE_SHARE
 """The limit on both savings and debt: the share of one second. So an idle hour does not pay for a
 flood of handshakes, and a flood does not slow down new clients for long after it has ended.
 """
+
+
+class Stopwatch(ContextDecorator):
+    """Reports how long a block takes.
+
+    Most steps of a handshake end with SSLWantReadError. ``contextmanager`` would throw each of
+    these into a generator, which makes a new connection measurably slower.
+    """
+
+    def __init__(self, now: Callable[[], float], report: Callable[[float], None]) -> None:
+        self._now = now
+        self._report = report
+
+    def __enter__(self) -> None:
+        self._began_at = self._now()
+
+    def __exit__(self, *error: object) -> None:
+        self._report(self._now() - self._began_at)
 
 
 class HandshakeBudget:
@@ -31,14 +49,12 @@ class HandshakeBudget:
         self._balance_s = 0.0
         self._updated_at = now()
 
-    @contextmanager
-    def spending(self) -> Iterator[None]:
-        """Charge the time that the ``with`` block takes."""
-        began_at = self._now()
-        try:
-            yield
-        finally:
-            self._balance_s -= self._now() - began_at
+    def spending(self) -> Stopwatch:
+        """Charge the time that a ``with`` block, or each call of a decorated function, takes."""
+        return Stopwatch(self._now, self._charge)
+
+    def _charge(self, seconds: float) -> None:
+        self._balance_s -= seconds
 
     def accepts_per_turn(self) -> int:
         """Return how many connections the port may accept in this turn."""
