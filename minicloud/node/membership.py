@@ -68,8 +68,8 @@ class Membership:
         self._changes = ConfigurationChanges(driver, reactor)
         self._moves = Moves(node_id, driver, own_addresses)
 
-    def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
-        """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
+    def link_up(self, node_id: str, instance_id: str, peer_format: int) -> bool:
+        """Record what a peer has said about itself on a new link. Return whether its instance id has changed."""
         previous = self._instances.get(node_id, instance_id)
         self._instances[node_id] = instance_id
         self._formats[node_id] = peer_format
@@ -82,7 +82,7 @@ class Membership:
 
         If the configured instance is running, only record that the peer was refused.
         """
-        member = self._raft.log.configuration.get(node_id)
+        member = self._raft.configuration.get(node_id)
         if member is None or self._driver.links.process_of(member) is None:
             self._wrong_instances[node_id] = instance_id
         else:
@@ -102,12 +102,12 @@ class Membership:
         self._moves.dial_requested_address(request)
         check_leads(self._driver)
         self._check_cluster(request)
-        self._check_restriction(self._raft.log.configuration, request)
+        self._check_restriction(self._raft.configuration, request)
         if self._old_instance_of(request) is not None:
             await self._until_old_instance_is_silent(request, deadline_s)
-        before = self._raft.log.configuration.get(request.node_id)
+        before = self._raft.configuration.get(request.node_id)
         await self._changes.commit(lambda old: self._with_joiner(old, request), deadline_s)
-        after = self._raft.log.configuration.get(request.node_id)
+        after = self._raft.configuration.get(request.node_id)
         if before is not None and after is not None:
             _warn_of_change(before, after)
 
@@ -235,7 +235,7 @@ class Membership:
 
     def _old_instance_of(self, request: JoinRequest) -> Member | None:
         """Return the member that has the joiner's node id but another data folder, or None."""
-        member = self._raft.log.configuration.get(request.node_id)
+        member = self._raft.configuration.get(request.node_id)
         return member if member is not None and self._has_new_folder(member, request) else None
 
     def _has_new_folder(self, member: Member, request: JoinRequest) -> bool:

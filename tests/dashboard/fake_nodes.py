@@ -110,7 +110,7 @@ class FakeNodes:
         is_new = record is not None and record.version == 1
         revision = store.applied_index
         store.changes.append(Change(revision, 0, key, kind, record, None if is_new else revision - 1))
-        self.cluster.watches.applied(revision - 1)
+        self.cluster.watches.take_changes(revision - 1)
         self.cluster.watches.notify()
 
     def delete(self, key: str) -> None:

@@ -50,8 +50,8 @@ def follower_asks_nobody(patcher: Patcher) -> None:
 
 @bug("A read does not wait until the node has applied the read index.")
 def reads_before_it_is_applied(patcher: Patcher) -> None:
-    original = NodeReads.applied
-    patcher.set(NodeReads, "applied", lambda self, applied_index: original(self, 1 << 60))
+    original = NodeReads.complete_up_to
+    patcher.set(NodeReads, "complete_up_to", lambda self, applied_index: original(self, 1 << 60))
 
 
 @bug("An aborted read is served.")

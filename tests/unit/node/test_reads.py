@@ -36,20 +36,20 @@ def outcome(deferred):
 def test_a_read_waits_until_its_revision_is_applied(reads):
     first, again, later = (outcome(reads.wait_applied(index, 1, 5.0)) for index in (3, 3, 4))
     assert outcome(reads.wait_applied(1, 1, 5.0)) == [None]
-    reads.applied(2)
+    reads.complete_up_to(2)
     assert not first and not again
-    reads.applied(3)
+    reads.complete_up_to(3)
     assert first == again == [None] and not later
-    reads.applied(9)
+    reads.complete_up_to(9)
     assert later == [None]
 
 
 def test_thousands_of_reads_complete_a_few_hundred_at_a_time(reads):
     waiting = [outcome(reads.wait_applied(3, 1, 5.0)) for _ in range(2 * MAX_COMPLETED + 1)]
-    assert reads.applied(3)
+    assert reads.complete_up_to(3)
     assert waiting.count([None]) == MAX_COMPLETED
-    assert reads.applied(3)
-    assert not reads.applied(3)
+    assert reads.complete_up_to(3)
+    assert not reads.complete_up_to(3)
     assert waiting.count([None]) == len(waiting)
 
 
@@ -59,7 +59,7 @@ def test_a_read_that_times_out_reports_the_missing_revision(clock, reads):
     reads.fail_overdue()
     assert late[0].check(ReadTimeout)
     assert "Revision 3" in str(late[0].value)
-    reads.applied(3)
+    reads.complete_up_to(3)
     assert patient == [None]
 
 
@@ -72,7 +72,7 @@ def test_timed_out_reads_need_no_memory_although_nothing_is_applied(clock, reads
         assert late[0].check(ReadTimeout)
     assert list(reads._confirmed) == [50]
     assert len(reads._heap) <= 2
-    reads.applied(1000)
+    reads.complete_up_to(1000)
     assert patient == [None]
     assert not reads._confirmed and not reads._heap
 
@@ -83,9 +83,9 @@ def test_after_a_timeout_another_read_can_wait_for_the_same_revision(clock, read
     clock.now = 1.0
     reads.fail_overdue()
     again = outcome(reads.wait_applied(5, 0, 5.0))
-    reads.applied(5)
+    reads.complete_up_to(5)
     assert again == [None] and not patient
-    reads.applied(7)
+    reads.complete_up_to(7)
     assert patient == [None]
 
 

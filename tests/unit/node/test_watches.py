@@ -76,7 +76,7 @@ class WatchedStore:
         before = self.store.applied_index
         for index, command in enumerate(commands, start=before + 1):
             self.store.apply(index, command)
-        self.watches.applied(before)
+        self.watches.take_changes(before)
 
     def drain(self, *commands):
         self.apply(*commands)
