@@ -15,6 +15,9 @@ _PROGRESS_BAR = re.compile(r"[^\n]*\n(?:\x1b\[\?25h)?\r\x1b\[1A\x1b\[2K")
 _HEARTBEAT = re.compile(r"^: heartbeat\nid: .*\n\n", re.MULTILINE)
 """In the stream of a watch, every 2 s."""
 
+_POSITION = re.compile(r"(?:\A\n?|(?<=\n\n))id: .*\n\n")
+"""A message that has only an id. The stream of a watch gets one whenever its node begins a snapshot."""
+
 _SLOW_START = re.compile(r"^Still waiting for node.*\n", re.MULTILINE)
 """Of ``cloudctl dev``, on a busy machine."""
 
@@ -77,9 +80,10 @@ def beginning(expected: str, output: str) -> str | None:
 
 
 def plain(output: str) -> str:
-    """Return an output without colours, finished progress bars and heartbeats."""
+    """Return an output without colours, finished progress bars, and the messages of a stream that are no events."""
     text = re.sub(r"\r+\n", "\n", _TERMINAL_CODES.sub("", _PROGRESS_BAR.sub("", output)))
-    text = _SLOW_START.sub("", _HEARTBEAT.sub("", text))
+    text = _POSITION.sub("", _HEARTBEAT.sub("", text))
+    text = _SLOW_START.sub("", text)
     lines = (
         line.rpartition("\r")[2].rstrip() for line in text.strip().split("\n")
     )  # \r: a progress bar is overwritten
