@@ -19,6 +19,7 @@ RELEASES = {
     "0.7": "683d0d72",
     "0.8": "058a6689",
     "0.9": "f2ff2e37",
+    "0.10": "16a558d9",
 }
 """The commit of each release."""
 

@@ -16,7 +16,7 @@ from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.services import service_in
 from tests.unit.cli.rollout.simulated_service import simulated_world
 
-each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9"])
+each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9", "0.10"])
 
 
 def kept_keys(release):
@@ -33,8 +33,16 @@ def test_the_cache_opens_whole(release):
 @pytest.mark.parametrize(("state", "values"), [("failed", ["good", "new"]), ("down", ["good"])])
 @pytest.mark.parametrize(
     ("release", "beginning"),
-    [("0.7", ""), ("0.8", ""), ("0.8", '{"state":"'), ("0.9", ""), ("0.9", '{"state":"')],
-    ids=["0.7", "0.8 report", "0.8 record", "0.9 report", "0.9 record"],
+    [
+        ("0.7", ""),
+        ("0.8", ""),
+        ("0.8", '{"state":"'),
+        ("0.9", ""),
+        ("0.9", '{"state":"'),
+        ("0.10", ""),
+        ("0.10", '{"state":"'),
+    ],
+    ids=["0.7", "0.8 report", "0.8 record", "0.9 report", "0.9 record", "0.10 report", "0.10 record"],
 )
 def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, values):
     (kept,) = [item for item in kept_keys(release) if item["value"].startswith(beginning + state)]
@@ -46,7 +54,9 @@ def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, va
         assert machine.values == values
 
 
-@pytest.mark.parametrize(("release", "states"), [("0.8", ["failed", "down"]), ("0.9", ["down", "failed"])])
+@pytest.mark.parametrize(
+    ("release", "states"), [("0.8", ["failed", "down"]), ("0.9", ["down", "failed"]), ("0.10", ["down", "failed"])]
+)
 def test_the_records_are_read_whole(release, states):
     keys = kept_keys(release)
     with simulated_world() as world:
