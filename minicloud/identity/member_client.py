@@ -18,7 +18,7 @@ from minicloud.common.status import ClusterStatusDocument
 from minicloud.http.outgoing.asking import MAX_DOCUMENT_BYTES, WrongResponse, ask
 from minicloud.http.outgoing.sender import ClientResponse, NoResponse, RequestFailed, Sender, found_no_server
 from minicloud.identity.cluster_choice import MemberReport
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.web.access import JOIN_PROOFS
 from minicloud.wire.fields import is_id
 

@@ -26,9 +26,9 @@ from minicloud.kv.store import Store
 from minicloud.wire.entries import decode_entries
 
 try:
-    from minicloud.node.snapshot_payloads import RestoredStore, payloads_of
+    from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 except ImportError:  # releases up to 0.9
-    from minicloud.node.snapshots import RestoredStore, payloads_of
+    from minicloud.node.snapshots.snapshots import RestoredStore, payloads_of
 
 FORMATS = {"0.4": 6, "0.5": 7, "0.6": 8}
 """The newest format of each release that has a recording."""

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 from minicloud.kv.commands import Command
 from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.messages import AppendEntries, Message, PreVoteRequest
 from minicloud.raft.role import Role
 from tests.sim.clients import Call

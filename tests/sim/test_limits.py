@@ -5,7 +5,7 @@ import sys
 from minicloud.identity import meetings
 from minicloud.kv import ordered
 from minicloud.kv.history import plans
-from minicloud.node import clean_ups
+from minicloud.node.snapshots import clean_ups
 from minicloud.web.bodies import key_lines
 from minicloud.web.listings import exports
 from tests.sim.limits import limited

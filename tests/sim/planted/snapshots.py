@@ -5,9 +5,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from minicloud.kv.views import FrozenView
-from minicloud.node.snapshot_payloads import RestoredStore
-from minicloud.node.snapshot_transfer import SnapshotReceiver, SnapshotSender
-from minicloud.node.snapshots import SnapshotTaker
+from minicloud.node.snapshots.snapshot_payloads import RestoredStore
+from minicloud.node.snapshots.snapshot_transfer import SnapshotReceiver, SnapshotSender
+from minicloud.node.snapshots.snapshots import SnapshotTaker
 from minicloud.raft import replication
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.log import RaftLog

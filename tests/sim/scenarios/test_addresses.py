@@ -4,7 +4,7 @@ from itertools import permutations
 
 import pytest
 
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from tests.sim.stage import check, elect, leader_of, result, world_of, write
 
 NAMES = ("n1", "n2", "n3")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import Suspended
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.messages import AppendReply, VoteReply
 from minicloud.storage.errors import StorageFailed
 from tests.sim.clients import read_barrier

@@ -20,9 +20,10 @@ from minicloud.kv.commands import (
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import clean_ups, expiry, log_retention
+from minicloud.node import expiry
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
 from minicloud.node.settings import HISTORY_SHARE
+from minicloud.node.snapshots import clean_ups, log_retention
 from minicloud.raft.messages import AppendEntries, InstallSnapshot
 from minicloud.storage.files import names_in
 from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT
@@ -309,8 +310,8 @@ def test_a_node_that_was_down_forgets_when_it_is_back():
 
 def begin_slow_transfer(world, monkeypatch):
     """Let n3 fall behind the leader's log, and start sending it a snapshot that takes about 10 s."""
-    monkeypatch.setattr("minicloud.node.snapshot_transfer.MAX_CHUNK_BYTES", 1000)
-    monkeypatch.setattr("minicloud.node.snapshot_transfer.MAX_CHUNKS_IN_FLIGHT", 1)
+    monkeypatch.setattr("minicloud.node.snapshots.snapshot_transfer.MAX_CHUNK_BYTES", 1000)
+    monkeypatch.setattr("minicloud.node.snapshots.snapshot_transfer.MAX_CHUNKS_IN_FLIGHT", 1)
     leader = leader_of(world)
     world.kill("n3")
     propose(world, Put("large", b"v" * 30_000))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.node.errors import ChangeRejected, Suspended
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.messages import AppendEntries
 from minicloud.service.recover import open_survivor, read_survivor, recover
 from minicloud.storage.hard_state import HARD_STATE_FILE

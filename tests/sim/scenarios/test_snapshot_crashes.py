@@ -9,7 +9,7 @@ from typing import TypeAlias
 import pytest
 from attrs import Factory, define
 
-from minicloud.node.snapshot_payloads import load_newest
+from minicloud.node.snapshots.snapshot_payloads import load_newest
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from minicloud.node.snapshot_transfer import SILENCE_S
+from minicloud.node.snapshots.snapshot_transfer import SILENCE_S
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.raft.messages import AppendEntries, Heartbeat, InstallSnapshot, InstallSnapshotReply
@@ -68,7 +68,7 @@ def test_a_follower_installs_two_snapshots_in_a_row():
 
 @pytest.mark.parametrize("loses_a_chunk", [False, True])
 def test_a_far_follower_gets_many_chunks_in_each_round_trip(monkeypatch: pytest.MonkeyPatch, loses_a_chunk: bool):
-    monkeypatch.setattr("minicloud.node.snapshot_transfer.MAX_CHUNK_BYTES", 100)
+    monkeypatch.setattr("minicloud.node.snapshots.snapshot_transfer.MAX_CHUNK_BYTES", 100)
     world, traffic = start(**SMALL, election_timeout_ms=(500, 1000))
     write(world, "large", size_bytes=15_000)
     late = world.process(some_follower(world))

@@ -12,7 +12,7 @@ from minicloud.identity.joining import MAX_SETTLING_DELAY_S
 from minicloud.identity.meetings import FORGET_S, PATIENCE_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeStarting, NodeStopping, Suspended, UnknownCluster
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.handshake import FORMAT, Claim

@@ -23,7 +23,7 @@ from minicloud.kv.leases import PART_BYTES
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, TIMER_BYTES, stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
-from minicloud.node.snapshot_payloads import RestoredStore, payloads_of
+from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 
 
 def apply(store, *commands):

@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeError, ProposalUnresolved
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.messages import HeartbeatReply
 from minicloud.raft.ready import Ready
 from tests.sim.stage import ask, elect, world_of

@@ -3,7 +3,7 @@
 import pytest
 
 from minicloud.node.errors import ChangeRejected, QuorumAtRisk, UnknownMember
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.configuration import Suffrage
 from minicloud.raft.messages import AppendReply
 from tests.sim.clients import read_barrier

@@ -2,6 +2,7 @@
 
 import ast
 import errno
+import re
 from collections import defaultdict
 from pathlib import Path
 
@@ -81,6 +82,8 @@ def test_every_format_is_a_literal_and_every_listed_field_is_logged():
         if "twisted.logger" not in source:
             continue
         module = ".".join(path.relative_to(top.parent).with_suffix("").parts)
+        if named := re.search(r'_log = Logger\(namespace="(.+?)"', source):
+            module = named[1]
         for call in ast.walk(ast.parse(source)):
             if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute):
                 receiver = ast.unparse(call.func.value).rpartition(".")[2]

@@ -65,7 +65,7 @@ def test_a_retry_may_have_another_note_and_leaves_no_version(world):
 
 
 def test_a_note_is_dropped_while_a_member_is_old(monkeypatch):
-    monkeypatch.setattr("minicloud.node.membership.FORMAT", LEASES_FORMAT)
+    monkeypatch.setattr("minicloud.node.members.membership.FORMAT", LEASES_FORMAT)
     cluster = world_of(format=LEASES_FORMAT, founding_format=LEASES_FORMAT)
     elect(cluster)
     world = RealWorld(cluster)

@@ -7,7 +7,8 @@ from io import StringIO
 import pytest
 
 from minicloud.backups.format import EXPORT_END_LINE
-from minicloud.client import ErrorResponse, OutcomeUnknown, Unavailable, import_parts
+from minicloud.client import ErrorResponse, OutcomeUnknown, Unavailable
+from minicloud.client.api import import_parts
 from minicloud.client.requests import ClientRequest
 from tests.support.scripted_servers import NO_LEADER, Network, document, raw, silence
 

@@ -3,7 +3,7 @@
 from minicloud.kv.commands import REPEATS_FORMAT, CompactHistory, Put, Stamped
 from minicloud.kv.history.reads import versions_of
 from minicloud.kv.store import Store
-from minicloud.node.snapshot_payloads import RestoredStore, payloads_of
+from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 
 DAY_MS = 86_400_000
 

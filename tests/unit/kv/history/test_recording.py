@@ -29,7 +29,7 @@ from minicloud.kv.history.reads import NotKept, key_at, revision_at, versions_of
 from minicloud.kv.history.revision_keys import keys_of_revisions
 from minicloud.kv.outcomes import Conflict, RewriteDone, TooMany
 from minicloud.kv.store import Store
-from minicloud.node.snapshot_payloads import RestoredStore, payloads_of
+from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 from minicloud.wire.commands import check_command, check_size, format_of
 from minicloud.wire.errors import WireError
 from minicloud.wire.handshake import HISTORY_FORMAT

@@ -4,9 +4,9 @@ import pytest
 from attrs import evolve
 
 from minicloud.kv.commands import Acquire, Delete, DeletePrefix, IdempotentRequest, Put, SetRule
-from minicloud.node import clean_ups
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
 from minicloud.node.settings import DISK_SHARE, MemoryBudget
+from minicloud.node.snapshots import clean_ups
 from minicloud.wire.handshake import HISTORY_FORMAT
 from tests.sim.stage import ask, check, elect, isolate, leader_of, settle, world_of
 

@@ -11,7 +11,7 @@ from minicloud.node.errors import (
     TransferFailed,
     UnknownMember,
 )
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 
 JSON = {"Content-Type": "application/json"}
 JOIN = b'{"node_id":"node4","raft_addr":"127.0.0.1:9014"}'

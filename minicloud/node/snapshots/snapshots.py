@@ -1,7 +1,7 @@
 """Takes snapshots of this node's own store.
 
 A *regular* snapshot is taken when the log has grown enough. A *clean-up* is an extra snapshot that
-removes the whole old log from the disk; :mod:`minicloud.node.clean_ups` decides when one is wanted.
+removes the whole old log from the disk; :mod:`minicloud.node.snapshots.clean_ups` decides when one is wanted.
 One reason for a clean-up is a Forget, the command that erases old values for good.
 
 Both kinds begin in :meth:`SnapshotTaker.begin_if_due`, and are then written in slices.
@@ -17,15 +17,15 @@ from twisted.logger import Logger
 
 from minicloud.kv.store import Store
 from minicloud.kv.views import FrozenView
-from minicloud.node.clean_ups import CleanUps
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
-from minicloud.node.log_retention import LogRetention
 from minicloud.node.quotas.disk_budget import FRESH_S, DiskBudget
-from minicloud.node.replay_cost import ReplayCost
 from minicloud.node.settings import NodeSettings
 from minicloud.node.slices import PAUSE_S, SlicedWork
-from minicloud.node.snapshot_payloads import payloads_of
+from minicloud.node.snapshots.clean_ups import CleanUps
+from minicloud.node.snapshots.log_retention import LogRetention
+from minicloud.node.snapshots.replay_cost import ReplayCost
+from minicloud.node.snapshots.snapshot_payloads import payloads_of
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 from minicloud.storage.errors import DiskUnavailable
@@ -65,7 +65,7 @@ driver's other work, a turn of the reactor then stays below 100 ms.
 RETRY_S = 10.0
 """Delay before retrying a snapshot that failed on a full disk."""
 
-_log = Logger()
+_log = Logger(namespace="minicloud.node.snapshots")  # Users' log filters know this name.
 
 
 def _store_bytes(store: Store) -> int:

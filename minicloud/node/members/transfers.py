@@ -5,9 +5,9 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from minicloud.node.configuration_changes import check_leads
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeStopping, NotLeader, TransferFailed, UnknownMember
+from minicloud.node.members.configuration_changes import check_leads
 from minicloud.node.settings import TICK_S
 from minicloud.raft.errors import LeaderOnly, Rejected
 from minicloud.raft.role import Role

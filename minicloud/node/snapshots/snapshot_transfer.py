@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from minicloud.kv.store import Store
 from minicloud.node.gate import Gate
 from minicloud.node.slices import SlicedWork
-from minicloud.node.snapshot_payloads import RestoredStore
+from minicloud.node.snapshots.snapshot_payloads import RestoredStore
 from minicloud.peer.interface import Network
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.raft.messages import InstallSnapshot, InstallSnapshotReply
@@ -44,7 +44,7 @@ SILENCE_S = 12.0
 """How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's RESPONSE_TIMEOUT_S."""
 
 
-_log = Logger()
+_log = Logger(namespace="minicloud.node.snapshot_transfer")  # Users' log filters know this name.
 
 
 @define(eq=False)

@@ -12,7 +12,7 @@ from attrs import evolve
 
 from minicloud.node.driver import Driver
 from minicloud.node.errors import ChangeRejected
-from minicloud.node.join_request import JoinRequest
+from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.configuration import Configuration, Member
 
 

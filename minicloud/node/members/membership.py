@@ -22,20 +22,20 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.common.limits import MAX_MEMBERS
-from minicloud.node.configuration_changes import CHANGE_TIMEOUT_S, ConfigurationChanges, check_leads
 from minicloud.node.driver import Driver
 from minicloud.node.errors import ChangeRejected, QuorumAtRisk, UnknownMember
-from minicloud.node.join_request import JoinRequest
-from minicloud.node.moves import Moves
+from minicloud.node.members.configuration_changes import CHANGE_TIMEOUT_S, ConfigurationChanges, check_leads
+from minicloud.node.members.join_request import JoinRequest
+from minicloud.node.members.moves import Moves
+from minicloud.node.members.transfers import transfer_leadership
 from minicloud.node.settings import TICK_S
-from minicloud.node.transfers import transfer_leadership
 from minicloud.peer.interface import Network
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.errors import ChangePending
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 
-_log = Logger()
+_log = Logger(namespace="minicloud.node.membership")  # Users' log filters know this name.
 
 
 class _Liveness(enum.Enum):

@@ -1,0 +1,1 @@
+"""Adds, moves, promotes and removes members, and transfers the leadership."""

@@ -1,0 +1,1 @@
+"""Takes snapshots, sends them to followers, and decides how much of the log to keep."""
