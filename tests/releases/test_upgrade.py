@@ -168,6 +168,7 @@ def test_the_verdict_on_old_nodes_is_unknown_and_then_mixed_versions(release, so
         nodes[2].start()
         found = expect_verdict("mixed_versions", f"{__version__} on node3", nodes, dashboards=nodes[2:])
         assert f"{release}.0 on node" in found["text"]
+        wait_for(lambda: status(nodes, "--check").returncode == 0, "the check clears the next restart")
 
 
 def test_a_node_can_go_back_until_the_last_one_is_upgraded(source_of, tmp_path):

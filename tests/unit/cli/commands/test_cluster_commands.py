@@ -217,6 +217,35 @@ def test_status_check_exits_5_unless_the_cluster_is_healthy(
     assert b"node2" in done.out
 
 
+@pytest.mark.parametrize(
+    ("listed", "reported", "risk"),
+    [
+        ({"healthy": False}, {}, "node3 is down."),
+        ({"healthy": False, "suffrage": "Learner"}, {}, "node3 is down."),
+        ({"lag_entries": 6000}, {}, "node3 is 6,001 entries behind."),
+        ({"lag_entries": 0}, {"commit_index": 6039}, "node3 is 6,000 entries behind."),
+        ({}, {"unlinked_ids": ["node2"]}, "node2 has no link with node3."),
+        ({}, {"unlinked_ids": ["node2"], "uptime_seconds": 0.5}, "node2 has no link with node3."),
+        ({"lag_entries": 4000}, {}, ""),
+        ({"lag_entries": 6000, "suffrage": "Learner"}, {"unlinked_ids": ["node2"]}, ""),
+        ({}, {"unlinked_ids": ["removed"]}, ""),
+        ({}, {"version": "0.9.0"}, ""),
+    ],
+)
+def test_status_check_does_not_clear_an_unsafe_restart(
+    network: Network, cloudctl: Cloudctl, listed: dict[str, object], reported: dict[str, object], risk: str
+) -> None:
+    third = "127.0.0.1:9003"
+    leader = STATUS | {"version": __version__, "cluster_id": "one"}
+    follower = leader | {"state": "Follower"}
+    listing = members(member("node1", SERVER, is_leader=True), member("node2", OTHER), member("node3", third, **listed))
+    network.serve(SERVER, listing, document(leader), NO_SERVICES)
+    network.serve(OTHER, document(follower | {"node_id": "node2"}))
+    network.serve(third, document(follower | {"node_id": "node3"} | reported))
+    done = cloudctl("status", "--check", "--json")
+    assert (done.status, done.err) == ((5, f"cloudctl: The check has failed: {risk}\n") if risk else (0, ""))
+
+
 def test_status_check_exits_5_without_a_leader(network: Network, cloudctl: Cloudctl) -> None:
     network.serve(
         SERVER, members(member("node1", SERVER)), document({**STATUS, "state": "Follower", "leader_id": None})
