@@ -1,11 +1,13 @@
 """The routes with which clients queue for a lock."""
 
 import re
+import uuid
 
 import pytest
 
 from minicloud.metrics.gauges import NodeGauges
 from minicloud.node.errors import NotLeader
+from minicloud.web import tickets
 
 pytestmark = pytest.mark.forwarding
 
@@ -156,3 +158,71 @@ def test_a_redirect_to_a_new_leader_has_the_time_that_is_left(make_world, query,
     world.node()._waiters.fail_all(NotLeader(world.member("other")))
     (wait,) = re.findall(r"&wait=([0-9.]+)s", connection.response()["Location"])
     assert float(wait) == pytest.approx(left_s, abs=0.2)
+
+
+SINGLE_USE = {"Minicloud-Ticket": "single-use"}
+
+RELEASES = {
+    "with the fence": ("DELETE", "/kv/job?fence={fence}", {}),
+    "with the ticket": ("DELETE", "/locks/job?ticket={ticket}", {}),
+    "at the end of a minimum time": ("PUT", "/kv/job?ttl=5s&fence={fence}", {"Minicloud-Ticket": "released"}),
+}
+
+
+@pytest.fixture
+def ticket():
+    return uuid.uuid4().hex
+
+
+def attempt(world, ticket, headers=SINGLE_USE, node="leader"):
+    return world.ask("POST", f"{LOCK}&wait=0&ticket={ticket}", headers, b"", node=node)
+
+
+@pytest.mark.parametrize("how", RELEASES)
+def test_a_released_ticket_is_refused_only_if_it_is_for_a_single_use(world, node, ticket, how):
+    method, target, headers = RELEASES[how]
+    fence = attempt(world, ticket, node=node).json["fence"]
+    assert world.ask(method, target.format(fence=fence, ticket=ticket), headers, b"", node=node).code == 200
+    released = world.node().store.get("job")
+    late = attempt(world, ticket, node=node)
+    assert (late.problem, late.json["queued"]) == ("lock_taken", False)
+    assert world.node().store.get("job") == released
+    assert attempt(world, ticket, {}, node).code == 200
+
+
+def test_a_late_attempt_is_refused_while_the_release_is_being_committed(world, ticket):
+    fence = attempt(world, ticket).json["fence"]
+    releasing = world.connect()
+    releasing.request("DELETE", f"/kv/job?fence={fence}")
+    assert attempt(world, ticket).problem == "lock_taken"
+    assert releasing.response().json["deleted"]
+
+
+def test_a_late_attempt_does_not_queue_a_waiter_that_has_left(world, ticket):
+    take(world)
+    assert attempt(world, ticket).json["queued"]
+    world.ask("DELETE", f"/locks/job?ticket={ticket}")
+    assert not attempt(world, ticket).json["queued"]
+    assert waiters(world) == 0
+
+
+@pytest.mark.parametrize(
+    ("method", "target"),
+    [
+        ("DELETE", "/kv/job"),
+        ("DELETE", "/kv/job?fence=job:1"),
+        ("DELETE", "/kv/other?fence={}"),
+        ("PUT", "/kv/job?ttl=1m&fence={}"),
+    ],
+    ids=["an operator's delete", "a former holder's release", "another key's delete", "a renewal"],
+)
+def test_only_its_own_release_uses_a_ticket_up(world, ticket, method, target):
+    world.ask(method, target.format(attempt(world, ticket).json["fence"]), body=b"")
+    assert attempt(world, ticket).code == 200
+
+
+def test_only_the_newest_released_tickets_are_remembered(world, monkeypatch):
+    monkeypatch.setattr(tickets, "MAX_TICKETS", 2)
+    for ticket in "abc":
+        release(world, attempt(world, ticket).json["fence"])
+    assert [attempt(world, ticket).code for ticket in "cba"] == [409, 409, 200]
