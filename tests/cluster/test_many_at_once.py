@@ -121,6 +121,12 @@ def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(no
         async with kv.lock(name, ttl=3600):
             pass
 
+    def is_open(connection):
+        if not hasattr(connection, "_transport") or connection._transport.is_closing():
+            return False
+        # If connecting is cancelled, uvloop closes the socket, but ``is_closing`` stays false.
+        return connection._transport.get_extra_info("socket").fileno() != -1
+
     async def cancel_at_each_step():
         async with AsyncClient(server, timeout_s=TIMEOUT_S) as kv:
             for steps in range(40):
@@ -135,9 +141,7 @@ def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(no
             await asyncio.sleep(0.01)
             idle = [each for pool in kv._transport._idle.values() for each in pool]
             made = [each for each in gc.get_objects() if type(each) is type(idle[0])]
-            assert {each for each in made if hasattr(each, "_transport") and not each._transport.is_closing()} == {
-                *idle
-            }
+            assert set(filter(is_open, made)) == set(idle)
 
     asyncio.run(cancel_at_each_step())
     wait_for_watchers(node, 0)
