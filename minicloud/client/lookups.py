@@ -29,4 +29,7 @@ def resolve_in_thread(name: str, done: Callable[[list[str] | OSError], None]) ->
         else:  # A link-local IPv6 address needs its zone.
             done([f"{each[0]}%{each[3]}" if len(each) == 4 and each[3] else str(each[0]) for *_, each in found])
 
-    start_thread(resolve, "minicloud lookup")
+    try:
+        start_thread(resolve, "minicloud lookup")
+    except RuntimeError:  # No thread can be started.
+        resolve()

@@ -54,18 +54,16 @@ class HedgedRequest:
         self, first: str, others: Sequence[str], waits_s: Iterable[float], may_ask: Callable[[], bool] = lambda: True
     ) -> tuple[str, Outcome]:
         """Ask ``first``. After each wait that ends without a result, begin to ask ``others``."""
-        attempt = self._ask_first(first)
-        try:
-            cancels = [self._transport.start(attempt)]
-        except RuntimeError:  # No thread can be started, for example while Python exits.
-            attempt.close()
+        cancel = self._transport.try_start(self._ask_first(first))
+        if cancel is None:
             return first, await self._send(first)
+        cancels = [cancel]
         try:
             for wait_s in waits_s:
                 if await self._transport.wait(self._arrived, self.is_over, wait_s):
                     break
-                if may_ask():
-                    cancels.append(self._transport.start(self._ask_others(others)))
+                if may_ask() and (cancel := self._transport.try_start(self._ask_others(others))):
+                    cancels.append(cancel)
             await self._transport.wait(self._arrived, self.is_over, inf)
         finally:
             self._end(first)

@@ -175,7 +175,9 @@ async def _supervised(
             outcomes.append(error)
         ended.notify()
 
-    cancel = transport.start(send())
+    cancel = transport.try_start(send())
+    if cancel is None:
+        return await send_and_follow(lambda: False)
     try:
         while not await transport.wait(ended, lambda: bool(outcomes), READ_TIMEOUT_S):
             if (failed := await reason_to_abandon()) and not outcomes:
