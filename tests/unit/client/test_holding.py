@@ -3,14 +3,17 @@
 import asyncio
 import enum
 import time
+from contextlib import suppress
 from datetime import timedelta
 
+import anyio
 import httpx
 import pytest
 from attrs import define, field
 from twisted.internet.selectreactor import SelectReactor
 
 from minicloud.client import AsyncClient, Client, LeaseLost, LockLost, TwistedClient
+from minicloud.client.renewals import Renewed
 from minicloud.client.runtime import Runtime
 from minicloud.common.durations import parse_seconds
 from tests.support.clients import Synchronous
@@ -20,6 +23,10 @@ SERVER = "a:9001"
 TIMEOUT_S = 30
 TTL_S = 600
 """So long that no renewal is due during a test."""
+
+SHORT_TTL_S = 0.03
+STOPPED_CLOCK = Runtime(now=lambda: 0.0)
+"""With this, no renewal is ever due, however short the ttl is. The loop's timers still fire."""
 
 DONE = PUT_DONE | {"create_revision": 12, "deleted": True, "id": 17, "ttl": "10m", "key_count": 0}
 FENCE_LOST = {"status": 412, "code": "fence_lost", "detail": "it is gone"}
@@ -49,8 +56,8 @@ class AcceptingNode:
     def client(self, server=SERVER):
         return Client(server, transport=httpx.MockTransport(self.respond))
 
-    def async_client(self):
-        return AsyncClient(SERVER, transport=httpx.MockTransport(self.respond_slowly))
+    def async_client(self, **options):
+        return AsyncClient(SERVER, transport=httpx.MockTransport(self.respond_slowly), **options)
 
     def respond_to_twisted(self, request):
         self.requests.append(httpx.Request(request.method.decode(), f"http://{SERVER}{request.uri.decode()}"))
@@ -161,6 +168,43 @@ def test_a_refusal_in_another_task_cancels_the_block(node):
         asyncio.run(hold())
 
 
+@pytest.mark.parametrize("argument", ["fence", "lease"])
+def test_a_block_whose_own_write_is_refused_can_clean_up(node, argument):
+    async def hold():
+        kv = node.async_client()
+        async with kv.lock("lock", TTL_S) if argument == "fence" else kv.lease(TTL_S) as held:
+            node.refusal = FENCE_LOST if argument == "fence" else NO_LEASE
+            try:
+                await kv.put("k", "v", **{argument: held})
+            finally:
+                assert held.is_lost
+                node.refusal = None
+                await kv.delete("first")
+                await kv.delete("second")
+
+    with pytest.raises(LockLost if argument == "fence" else LeaseLost):
+        asyncio.run(hold())
+    assert node.requests[-1].url.path == "/kv/second"
+
+
+@pytest.mark.parametrize("stays_in_block", [True, False])
+def test_a_task_that_ignores_its_refused_write_is_cancelled_only_inside_the_block(node, stays_in_block):
+    async def hold():
+        kv = node.async_client(runtime=STOPPED_CLOCK)
+        with pytest.raises(LockLost):
+            async with asyncio.timeout(TIMEOUT_S), kv.lock("lock", SHORT_TTL_S) as lock:
+                node.refusal = FENCE_LOST
+                for _ in range(2):
+                    with suppress(LockLost):
+                        await kv.put("k", "v", fence="lock:12")
+                if stays_in_block:
+                    await asyncio.Event().wait()
+        assert lock.is_lost
+        await asyncio.sleep(SHORT_TTL_S)
+
+    asyncio.run(hold())
+
+
 @pytest.mark.parametrize("step_s", [-3600, 3600])
 def test_a_step_of_the_wall_clock_does_not_change_when_a_lock_is_lost(network, step_s):
     """A real reactor's time is the wall clock."""
@@ -179,7 +223,105 @@ def test_a_step_of_the_wall_clock_does_not_change_when_a_lock_is_lost(network, s
         reactor.waker.connectionLost(None)
 
 
+# An unexpected error in the renewals
+
+
+@pytest.fixture(params=[SERVER, f"{SERVER},b:9001"], ids=["one address", "two addresses"])
+def servers(request):
+    return request.param
+
+
+@pytest.fixture
+def bug(monkeypatch):
+    """An error that the first renewal raises. That renewal is due at once."""
+    error = ZeroDivisionError("a bug")
+
+    async def fail(*arguments):
+        raise error
+
+    monkeypatch.setattr(Renewed, "_renew_once", fail)
+    monkeypatch.setattr(Renewed, "renewal_in_s", lambda held: 0.0)
+    return error
+
+
+def test_an_error_in_the_renewing_thread_is_a_loss(node, servers, bug, caplog):
+    with pytest.raises(LeaseLost) as lost, node.client(servers).lease(TTL_S) as lease:
+        assert lease.wait_lost(TIMEOUT_S) and lease.is_lost
+    assert lost.value.__cause__ is bug
+    assert logged(caplog) == ["The lease 17 is lost: its renewals have ended with ZeroDivisionError('a bug')"]
+
+
+def test_an_error_in_the_renewing_task_cancels_the_block(node, servers, bug):
+    async def hold():
+        async with asyncio.timeout(TIMEOUT_S), lock:
+            await asyncio.Event().wait()
+
+    lock = AsyncClient(servers, transport=httpx.MockTransport(node.respond)).lock("lock", TTL_S)
+    with pytest.raises(LockLost) as lost:
+        asyncio.run(hold())
+    assert lock.is_lost and lost.value.__cause__ is bug
+
+
+def test_an_error_in_the_renewals_fires_lost(network, servers, bug):
+    async def hold():
+        async with network.client(servers).lock("lock", TTL_S) as lock:
+            await lock.lost
+
+    network.serve(SERVER, document(DONE))
+    with pytest.raises(LockLost) as lost:
+        network.result(hold())
+    assert lost.value.__cause__ is bug
+
+
 # Cancellation
+
+
+async def cancel_other_tasks():
+    await asyncio.sleep(0)
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.wait(others)
+
+
+def test_a_block_that_cancels_all_other_tasks_still_releases_its_lock(node, caplog):
+    async def hold():
+        async with node.async_client().lock("lock", TTL_S):
+            await cancel_other_tasks()
+
+    asyncio.run(hold())
+    assert (node.requests[-1].method, logged(caplog)) == ("DELETE", [])
+
+
+def test_a_block_whose_renewals_were_cancelled_ends_when_its_lock_expires(node):
+    async def hold():
+        async with asyncio.timeout(TIMEOUT_S), node.async_client(runtime=STOPPED_CLOCK).lock("lock", SHORT_TTL_S):
+            await cancel_other_tasks()
+            await asyncio.Event().wait()
+
+    with pytest.raises(LockLost, match="CancelledError"):
+        asyncio.run(hold())
+
+
+def test_a_wait_that_anyio_cancels_is_not_woken_in_each_turn_of_the_loop(node):
+    turns = 100
+
+    async def wait():
+        async def respond(request):
+            scope.cancel()
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            return node.respond(request)
+
+        with anyio.CancelScope() as scope:
+            try:
+                await AsyncClient(SERVER, transport=httpx.MockTransport(respond)).lock("lock", TTL_S).__aenter__()
+            finally:
+                cancellations = asyncio.current_task().cancelling()
+        return cancellations
+
+    assert 0 < asyncio.run(wait()) < turns
+    assert node.requests[-1].method == "DELETE"
 
 
 async def cancel_like_anyio(task):

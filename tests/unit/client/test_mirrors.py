@@ -9,10 +9,10 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.selectreactor import SelectReactor
 
-from minicloud.client import InvalidResponse, TwistedClient, Unauthorized, Unavailable
+from minicloud.client import ClientClosed, InvalidResponse, TwistedClient, Unauthorized, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
 from minicloud.client.runtime import Runtime
-from minicloud.client.streams.mirror_feed import QUIET_S
+from minicloud.client.streams.mirror_feed import QUIET_S, Feed
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
 from tests.support.scripted_servers import document, problem, raw, silence, synced
 
@@ -362,6 +362,28 @@ def test_a_read_after_the_end_of_its_client_logs_one_warning(network, node, capl
     assert caplog.messages == []
     assert (settings["host"], settings["host"], settings.is_stale) == (b"1", b"1", True)
     assert caplog.messages == ["The mirror of 'app/' is stale for good: its client is closed."]
+
+
+@pytest.mark.parametrize("step", ["_take", "_wait_until"], ids=["following", "guarding"])
+def test_an_unexpected_error_ends_the_mirror_and_is_reported(network, node, settings, monkeypatch, caplog, step):
+    waiting = network.start(settings.wait())
+    monkeypatch.setattr(Feed, step, lambda *arguments: 1 / 0)
+    for _ in range(2):
+        network.advance(STALE_AFTER_S / 2)
+        if not settings.is_stale:
+            node.send(heartbeat(2))
+    assert (settings.is_stale, settings["host"]) == (True, b"1")
+    assert isinstance(settings.error.__cause__, ZeroDivisionError)
+    for call in (waiting, settings.sync()):
+        with pytest.raises(ClientClosed, match="ZeroDivisionError"):
+            network.result(call)
+    assert caplog.messages == ["The mirror of 'app/' is stale for good: ZeroDivisionError('division by zero')"]
+
+
+def test_start_reports_an_unexpected_error(network, node, monkeypatch):
+    monkeypatch.setattr(Feed, "_take", lambda *arguments: 1 / 0)
+    with pytest.raises(ClientClosed, match="ZeroDivisionError"):
+        network.result(network.client(A).mirror("app/").start())
 
 
 def test_each_start_waits_for_the_keys(network, node):
