@@ -268,3 +268,9 @@ def test_streams_that_bring_nothing_are_opened_at_a_falling_rate(network: Networ
     assert network.result(events.poll(5)) is None
     network.result(events.aclose())
     assert len(network.seen) < 12
+
+
+def test_a_prefix_of_none_means_all_keys(network: Network) -> None:
+    network.serve(A, stream(put("k", 7, "7"), ends=False))
+    assert seen(network, network.client(A).watch(None), 1) == [("put", "k", 7)]
+    assert "prefix" not in repr(network.seen[0])
