@@ -15,12 +15,14 @@ from collections.abc import Iterator
 from functools import cache
 from itertools import groupby, pairwise
 from pathlib import Path
+from types import ModuleType
 
 from attrs import frozen
 
 import minicloud.client
-from minicloud.client import arguments
-from minicloud.client.api.keys import KeyMethods
+from minicloud.client import arguments, results
+from minicloud.client.api.keys import Fenced, KeyMethods
+from minicloud.client.runtime import Runtime
 
 PAGE = Path(__file__).parents[1] / "docs" / "python-reference.md"
 
@@ -39,6 +41,26 @@ HOLDING = ("ClusterLock", "ClusterLease", "AsyncClusterLock", "AsyncClusterLease
 
 OPERATORS = ("__getitem__", "__setitem__", "__delitem__", "__contains__", "__iter__")
 
+FIRST_METHODS = ("from_env", "get", "put", "delete", "list", "add", "txn", "watch", "mirror", "lock", "lease")
+"""The methods that most programs use. The others follow in the order of the source."""
+
+HIDDEN = {
+    # Only the package itself calls these.
+    *("notice_refusal", "renew", "renewal_in_s", "wait_for_expiry", "listed_in", "is_unreadable"),
+    # Every generator has these.
+    *("send", "throw", "asend", "athrow"),
+    # These are deprecated.
+    *("endless", "setbacks"),
+}
+
+RESULT_OF_GET = {"default: object": "default: T", "-> object": "-> Value | T"}
+"""Merges the overloads of ``get``, whose implementation is annotated with ``object``."""
+
+AWAIT = "Call with `await`"
+ASYNC_FOR = "Iterate with `async for`"
+ASYNC_WITH = "Enter with `async with`"
+PLAIN = "Use without `await`"
+
 WIDTH = 100
 """A longer signature gets one line for each argument."""
 
@@ -50,6 +72,7 @@ class Member:
     name: str
     signature: str
     doc: str
+    usage: str = PLAIN
 
 
 # Reading the source
@@ -86,16 +109,26 @@ def _fields_of(kind: type) -> Iterator[str]:
 
 def _members_of(kind: type) -> Iterator[Member]:
     bases = _own_bases(kind)
-    for name in dict.fromkeys(name for base in bases for name in vars(base)):
+    first = FIRST_METHODS if kind.__name__ in CLIENTS else ()
+    for name in dict.fromkeys([*first, *(name for base in bases for name in vars(base))]):
         found = getattr(kind, name, None)
         if name in OPERATORS and not any(vars(base)[name].__doc__ for base in bases if name in vars(base)):
             continue
-        if name.startswith("_") and name not in OPERATORS:
+        if name in HIDDEN or (name.startswith("_") and name not in OPERATORS):
             continue
         if isinstance(found, property):
             yield Member(name, f"{name}: {inspect.signature(found.fget).return_annotation}", _doc_of(found))
         elif (inspect.isfunction(found) or inspect.ismethod(found)) and _doc_of(found):
-            yield Member(name, _signature_of(name, found), _doc_of(found))
+            yield Member(name, _signature_of(name, found), _doc_of(found), _usage_of(found))
+
+
+def _usage_of(function: object) -> str:
+    if inspect.iscoroutinefunction(function):
+        return AWAIT
+    result = inspect.signature(function).return_annotation.rpartition(".")[2]
+    if result.startswith("AsyncGenerator"):
+        return ASYNC_FOR
+    return ASYNC_WITH if hasattr(getattr(minicloud.client, result, None), "__aenter__") else PLAIN
 
 
 def _doc_of(found: object) -> str:
@@ -113,7 +146,11 @@ def _signature_of(name: str, function: object) -> str:
     head = f"{'async ' if is_async else ''}{name}("
     tail = ")" if function.__name__ == "__init__" else f") -> {signature.return_annotation}"
     line = head + ", ".join(shown) + tail
-    return line if len(line) <= WIDTH else "\n".join([head, *(f"    {each}," for each in shown), tail])
+    text = line if len(line) <= WIDTH else "\n".join([head, *(f"    {each}," for each in shown), tail])
+    if name == "get":
+        for vague, exact in RESULT_OF_GET.items():
+            text = text.replace(vague, exact)
+    return re.sub(r"\btxn\.", "", text)
 
 
 def _parameter_text(parameter: inspect.Parameter) -> str:
@@ -163,6 +200,14 @@ def _wrapped(text: str) -> str:
     return textwrap.fill(text, 120, break_long_words=False, break_on_hyphens=False)
 
 
+def _index(places: dict[Member, str]) -> Iterator[str]:
+    """Yield links to the members of a class. If it is asynchronous, group them by their usage."""
+    is_async = any(member.usage != PLAIN for member in places)
+    for usage in (AWAIT, ASYNC_FOR, ASYNC_WITH, PLAIN):
+        if links := [_member_link(place, member.name) for member, place in places.items() if member.usage == usage]:
+            yield _wrapped(f"{usage if is_async else 'Members'}: {', '.join(sorted(links))}.")
+
+
 class _Writer:
     """Describes each member under the first class that has it. Later classes link to that place."""
 
@@ -194,8 +239,7 @@ class _Writer:
             yield "\n".join(fields)
         places = {member: self._place_of(member) for member in _members_of(kind)}
         if len(places) > 5 or any(places.values()):
-            links = (_member_link(place or name, member.name) for member, place in places.items())
-            yield _wrapped(f"Members: {', '.join(sorted(links))}.")
+            yield from _index({member: place or name for member, place in places.items()})
         for member in (member for member, place in places.items() if place is None):
             self._described.setdefault(member.name, []).append((name, member.doc))
             yield f"#### `{name}.{member.name}`"
@@ -203,11 +247,13 @@ class _Writer:
             yield from _markdown(member.doc)
 
 
-def _aliases() -> str:
-    return "\n".join(
+def _type_names(module: ModuleType, *classes: type) -> str:
+    """Return a list of the type aliases in a module, and of classes that have no section."""
+    aliases = [
         _list_item(f"{statement.target.id} = {ast.unparse(statement.value)}", doc)
-        for statement, doc in _annotated_names(_source_of(arguments.__name__).body)
-    )
+        for statement, doc in _annotated_names(_source_of(module.__name__).body)
+    ]
+    return "\n".join([*aliases, *(_list_item(each.__name__, _doc_of(each).partition("\n\n")[0]) for each in classes)])
 
 
 def _sections() -> dict[str, list[str]]:
@@ -232,7 +278,12 @@ def page() -> str:
     for title, names in sections.items():
         paragraphs += [f"## {title}", _wrapped(", ".join(map(_class_link, names)))]
         if title == "Arguments":
-            paragraphs += ["Signatures also use these names:", _aliases()]
+            paragraphs += [
+                "Signatures also use these names:",
+                _type_names(arguments, arguments.Leased, Fenced, Runtime),
+            ]
+        elif title == "Results":
+            paragraphs += ["Their fields also use these names:", _type_names(results)]
         for name in names:
             paragraphs += writer.describe(name)
     return "\n\n".join([INTRODUCTION.rstrip(), *paragraphs]) + "\n"
