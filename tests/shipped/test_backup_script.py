@@ -155,6 +155,7 @@ def nightly(first_day: int = 0) -> str:
 
 UP, DOWN, DIES = "1x528", "0x528", "1 0x527"
 NEVER, ALWAYS, FROM_DAY_2 = [], [(1, 240)], [(27.5, 240)]
+OTHER_MACHINE = {up("b"): UP, backup("b"): nightly()}
 
 SITUATIONS = {
     "never set up": ({up(job="node"): DOWN, up("b", "node"): UP}, NEVER),
@@ -171,6 +172,20 @@ SITUATIONS = {
     "it dies beside another": ({up(): DIES, backup(): "1 stale", up("b"): UP, backup("b"): nightly()}, FROM_DAY_2),
     "it dies and is no target any more": ({backup(name="", job="node"): "1 stale"}, [(27.5, 168)]),
     "the file vanishes": ({up(): UP, backup(): "1 stale"}, FROM_DAY_2),
+    "it vanishes beside another machine": ({up(): UP, backup(): "1 stale"} | OTHER_MACHINE, FROM_DAY_2),
+    "it vanishes there without a label": ({up(): UP, backup(name=""): "1 stale"} | OTHER_MACHINE, FROM_DAY_2),
+    "it vanishes there under another job": (
+        {up(job="node"): UP, backup(job="node"): "1 stale"} | OTHER_MACHINE,
+        [(27.5, 168)],
+    ),
+    "one of two files vanishes there": (
+        {up(): UP, backup(name="dev"): nightly(), backup(): "1 stale"} | OTHER_MACHINE,
+        [(27.5, 168)],
+    ),
+    "the target gets another label": (
+        {up(): UP, backup(): "1x47 stale", backup().replace("}", ',team="shop"}'): f"_x48 {nightly(1)}"},
+        NEVER,
+    ),
     "the machine moves": (
         {up(): "1 stale", backup(): "1 stale", up("b"): "_x48 1x480", backup("b"): f"_x48 {nightly(1)}"},
         NEVER,
