@@ -115,6 +115,7 @@ GAUGES = [
     "raft_snapshot_count",
     "raft_snapshot_size_bytes",
     "kv_keys",
+    "kv_store_size",
     "kv_bytes",
     "kv_watchers",
     "kv_leases",
@@ -179,6 +180,7 @@ def test_gauges_show_the_state_of_the_node(metrics: Metrics) -> None:
         "raft_leader_last_contact_seconds": 0,
         "raft_snapshot_size_bytes": 2048,
         "kv_keys": 12,
+        "kv_store_size": 12,
         "kv_bytes": 4096,
         "kv_watchers": 3,
     }

@@ -1,7 +1,9 @@
 """What version 0.1 served, and 0.2 had renamed or left out."""
 
 from attrs import evolve
+from msgspec.structs import asdict
 
+from minicloud.node.status import MemberStatus
 from minicloud.web.limits import TOLERANCE_FRESH_S, TOLERANCE_RETRY_S, TOLERANCE_TIMEOUT_S
 
 
@@ -47,6 +49,16 @@ def test_a_follower_reports_the_failure_tolerance_of_the_leader(stage):
     leader.members = lambda: [evolve(each, healthy=each.member.node_id != "node3") for each in members()]
     stage.pass_time(2 * TOLERANCE_FRESH_S)
     assert tolerance(stage) == 0
+
+
+def test_a_follower_reads_the_list_of_a_leader_that_sends_no_id_and_address(stage, monkeypatch):
+    current = MemberStatus.document
+
+    def older(status):
+        return {name: value for name, value in asdict(current(status)).items() if name not in ("id", "address")}
+
+    monkeypatch.setattr(MemberStatus, "document", older)
+    assert tolerance(stage) == 1
 
 
 def test_clients_share_one_short_wait_for_a_silent_leader(stage):
