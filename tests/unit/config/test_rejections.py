@@ -1,5 +1,6 @@
 """An invalid config is rejected with one line: the file (or the variable), the key and what was expected."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -111,6 +112,7 @@ def test_the_error_names_the_key_and_what_was_expected(complaint, text: str, lin
         ),
         (WILDCARD, "advertise_addr: expected host:port that others use for this node, because listen_addr"),
         (WILDCARD + "advertise_addr: a:1\nraft_addr: a:9001\n", "raft_addr: expected another port than listen_addr"),
+        (WILDCARD + "raft_addr: 0.0.0.0:9011\n", "raft_addr: expected an address that other nodes can connect to"),
         (REMOTE, "auth_token: expected a token, because listen_addr 192.168.0.1:9001 can be"),
         (
             REMOTE + "auth_token: t\n",
@@ -193,3 +195,17 @@ def test_the_error_names_the_key_when_the_system_cannot_look_up_its_path(complai
     assert complaint(f"tls: {{cert: {'x' * 300}}}\n").startswith(
         "node.yaml: tls.cert: expected the path of a PEM file that exists"
     )
+
+
+@pytest.mark.parametrize(
+    ("text", "missing"),
+    [
+        ("", ["advertise_addr", "auth_token", "cluster_secret"]),
+        ("raft_addr: localhost:9011", ["advertise_addr", "auth_token"]),
+        ("raft_addr: node1:9011", ["auth_token", "cluster_secret"]),
+        ("raft_addr: node1:9011\nauth_reads: true", ["auth_token", "cluster_secret"]),
+    ],
+)
+def test_one_message_names_all_that_a_reachable_node_lacks(complaint, text: str, missing: list[str]) -> None:
+    line = complaint(text, {"MINICLOUD_LISTEN_ADDR": "0.0.0.0:9001"})
+    assert re.findall(r"(\w+): expected", line) == missing

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
 from minicloud.common.addresses import Address
 from minicloud.config import Settings, TlsSettings
@@ -109,6 +110,24 @@ def test_every_key_can_be_set(load) -> None:
 )
 def test_join_url_is_one_url_or_several_with_commas_or_as_a_list(load, text: str) -> None:
     assert load(text).join_url == ("http://a:1", "https://b:2")
+
+
+@pytest.mark.parametrize(
+    ("listen_addr", "raft_addr", "expected"),
+    [
+        ("0.0.0.0:9002", "node2:9012", "node2:9002"),
+        ("[::]:9002", "[fd00::2]:7000", "[fd00::2]:9002"),
+        ("10.0.0.2:9002", "node2:9012", "10.0.0.2:9002"),
+    ],
+)
+def test_only_a_wildcard_is_advertised_with_the_host_of_raft_addr(load, listen_addr, raft_addr, expected) -> None:
+    variables = {"MINICLOUD_LISTEN_ADDR": listen_addr, "MINICLOUD_RAFT_ADDR": raft_addr}
+    assert str(load("auth_token: t\ncluster_secret: s\n", variables).advertise_addr) == expected
+
+
+@pytest.mark.parametrize("peers", ["", "[]", "a:9002", "['a:9002', '[::1]:9003']"])
+def test_peers_changes_no_other_setting(load, peers: str) -> None:
+    assert evolve(load(f"peers: {peers}\n"), peers=()) == load()
 
 
 def test_raft_addr_uses_the_advertised_host_when_listen_addr_is_a_wildcard(load) -> None:
