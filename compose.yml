@@ -1,5 +1,5 @@
-# Three nodes on this machine: docker compose up. Dashboards on http://127.0.0.1:9001/dashboard, 9002 and 9003.
-# With Prometheus on 9090 and Grafana on 3000: docker compose --profile monitoring up.
+# Three nodes on this machine: docker compose up --build. Dashboards on http://127.0.0.1:9001/dashboard, 9002 and 9003.
+# With Prometheus on 9090 and Grafana on 3000: docker compose --profile monitoring up --build.
 
 x-node: &node
   # Each node has its own tag, because Docker can fail when several builds write the same one. They share all layers.
@@ -25,6 +25,8 @@ x-node: &node
     MINICLOUD_AUTH_READS:
     # A cluster is created only when three empty nodes have met. So a node that has lost its volume never creates a second one.
     MINICLOUD_BOOTSTRAP_EXPECT: "3"
+    # A running container can get a new IP address when it is reconnected, so listen for peers on all addresses.
+    MINICLOUD_RAFT_LISTEN_ADDR: 0.0.0.0:9011
 
 services:
   node1:

@@ -1,4 +1,4 @@
-# Prometheus for the three nodes of compose.yml (docker compose --profile monitoring up -d). For nodes elsewhere, change
+# Prometheus for the three nodes of compose.yml (docker compose --profile monitoring up --build -d). For nodes elsewhere, change
 # the targets; the rules and the dashboard need nothing but the job's name.
 global:
   scrape_interval: 5s

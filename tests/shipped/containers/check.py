@@ -33,6 +33,7 @@ from tests.shipped.containers.lifecycle import (
     check_failover,
     check_health,
     check_logs,
+    check_partition,
     check_restart_policy,
     check_restarts,
     up,
@@ -79,6 +80,7 @@ def run_checks(engine: Engine) -> None:
     check_down_deletes(engine)
     check_application(engine)
     check_readme(engine)
+    check_partition(engine)
     check_auth_reads(engine)
     check_guide(engine)
     check_profile(engine)

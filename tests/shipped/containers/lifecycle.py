@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from ipaddress import IPv4Address
 
 from tests.shipped.containers.cloudctl import Cloudctl
 from tests.shipped.containers.engine import HEALTH, Engine
-from tests.shipped.containers.nodes import PORTS, ask, get, is_ready, leader, put, status
+from tests.shipped.containers.nodes import PORTS, ask, get, is_ready, leader, member, put, status
 from tests.shipped.containers.report import CheckFailed, check, say, skip, wait_for
 
 STOP_LIMIT_S = 3.0
@@ -163,6 +164,31 @@ def check_auth_reads(engine: Engine) -> None:
         check(f"{node} refuses a read without a token", (response := get(node, "any")).status == 401, response)
     engine.compose("down", "-v")
     engine.set(MINICLOUD_AUTH_READS="false")
+
+
+def check_partition(engine: Engine) -> None:
+    """Check a fail-over between two followers whose IP addresses have changed while they ran."""
+    say("a partition")
+    found = up(engine)
+    wait_for("all three nodes are voters", lambda: all(member(node).get("suffrage") == "Voter" for node in PORTS))
+    first = str(wait_for("there is a leader", leader))
+    (network,) = engine.names("network")
+
+    def address_of(node: str) -> IPv4Address:
+        return IPv4Address(engine.inspect(found[node])["NetworkSettings"]["Networks"][network]["IPAddress"])
+
+    before = {node: address_of(node) for node in PORTS if node != first}
+    # Docker assigns the lowest free address, so this order swaps the two addresses.
+    followers = sorted(before, key=address_of, reverse=True)
+    for node in followers:
+        engine.run("network", "disconnect", network, found[node])
+    for node in followers:
+        engine.run("network", "connect", "--alias", node, network, found[node])
+        check(f"{node} has a new address", address_of(node) != before[node], before)
+    engine.run("kill", found[first])
+    done = engine.execute(found[followers[0]], "cloudctl", "put", "healed", "yes", "--timeout", "45s")
+    check("the two elect a leader, and accept a write", done.returncode == 0, done)
+    engine.compose("down", "-v")
 
 
 def check_restart_policy(engine: Engine) -> None:

@@ -22,6 +22,8 @@ from minicloud.service.node_service import REQUEST_GRACE_S
 from tests.shipped.containers import image
 from tests.shipped.containers.engine import HEALTH
 from tests.shipped.containers.nodes import PORTS
+from tests.shipped.containers.walkthrough import guide_blocks
+from tests.support import document
 from tests.support.processes import TOP
 
 DOCKERFILE = (TOP / "Dockerfile").read_text(encoding="utf-8")
@@ -173,6 +175,27 @@ def test_the_nodes_create_a_cluster_only_when_all_have_met(node: str, service: d
     assert found.bootstrap_expect == len(PORTS) == len(found.join_url) + 1
 
 
+def test_a_node_accepts_its_peers_at_any_address_of_its_container(node: str, service: dict[str, Any]) -> None:
+    found = load_settings(TOP / "configs" / f"docker-{node}.yaml", service["environment"])
+    assert found.raft_listen_addr.is_wildcard
+    assert found.raft_listen_addr.port == found.raft_addr.port
+
+
+def test_every_documented_start_builds_the_image_because_none_is_published() -> None:
+    files = ("compose.yml", "configs/monitoring/prometheus.yml", *document.GUIDES)
+    starts = re.findall(r"docker compose (?:--profile \w+ )?up\b.*", "".join(map(document.read, files)))
+    assert starts
+    assert [command for command in starts if "--build" not in command] == []
+
+
+def test_the_application_of_the_guide_stops_before_the_nodes_and_is_built_without_them() -> None:
+    (override,) = guide_blocks("yaml", "beside-demo")
+    assert yaml.safe_load(override)["services"]["shop"]["depends_on"] == list(PORTS)
+    (commands,) = guide_blocks("sh", "beside-demo")
+    (start,) = re.findall(r"compose up .* shop", commands)
+    assert "--no-deps" in start
+
+
 def test_a_node_has_no_privileges(service: dict[str, Any]) -> None:
     assert service["read_only"] is True
     assert service["cap_drop"] == ["ALL"]
@@ -208,7 +231,13 @@ def test_a_stopping_node_has_time_to_finish_its_requests(service: dict[str, Any]
 
 def test_a_node_reads_secret_and_token_from_the_environment(service: dict[str, Any]) -> None:
     variables = service["environment"]
-    assert set(variables) == {SECRET, "AUTH_TOKEN", "MINICLOUD_AUTH_READS", "MINICLOUD_BOOTSTRAP_EXPECT"}
+    assert set(variables) == {
+        SECRET,
+        "AUTH_TOKEN",
+        "MINICLOUD_AUTH_READS",
+        "MINICLOUD_BOOTSTRAP_EXPECT",
+        "MINICLOUD_RAFT_LISTEN_ADDR",
+    }
     assert variables[SECRET].startswith(f"${{{SECRET}:-"), "there must be a default"
     assert variables["AUTH_TOKEN"] is None, "there must be no default"
     assert variables["MINICLOUD_AUTH_READS"] is None, "a default would override auth_reads in a config"
