@@ -126,6 +126,16 @@ need_browser() {
   export MINICLOUD_BROWSER=${MINICLOUD_BROWSER:-$1}
 }
 
+# Unpacking leaves out the libraries that HAProxy needs. Their names differ between releases of Debian.
+need_haproxy() {
+  need_unpacked haproxy
+  haproxy -v >/dev/null 2>&1 && return
+  once package-lists apt_get update
+  local libraries
+  mapfile -t libraries < <(LC_ALL=C apt-cache depends haproxy | awk '$1 == "Depends:" && $2 ~ /^lib/ { print $2 }')
+  apt_get install -y --no-install-recommends --no-upgrade "${libraries[@]}" >/dev/null || fail "could not install ${libraries[*]}"
+}
+
 need_load_generators() {
   need_debian wrk h2load=nghttp2-client
   need_unpacked etcd=etcd-server

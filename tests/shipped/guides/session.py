@@ -73,6 +73,8 @@ ELSEWHERE = {
     "consul-semaphore": "tests/tools/test_consul_command.py",
     "consul-watch": "tests/tools/test_consul_command.py",
     "consul-move": "tests/tools/test_consul_command.py",
+    "behind-haproxy": "tests/tools/test_proxies.py",
+    "behind-traefik": "tests/tools/test_proxies.py",
     "go-save": "tests/shipped/guides/test_go_program.py",
     "go-load": "tests/shipped/guides/test_go_program.py",
     "opentofu": "tests/tools/test_opentofu.py",
