@@ -11,15 +11,20 @@ module protects the requests that have no such key:
 - A node that has lost its leader may be off the network. It closes its silent connections, so
   nothing that is stuck on the way to them can arrive.
 - A restore is refused if it may have been sent before another restore took effect, because that
-  other restore may be its repetition. A node also closes the connections that have been silent
-  since before a restore, so that a proxy sends the next restore on a new connection.
+  other restore may be its repetition. A request may be as old as the silence before it on its
+  connection, and a proxy's connections are often silent for long. So our clients prove that a
+  restore is new, by naming a revision that they have just seen.
 """
 
 from __future__ import annotations
 
+import re
+from math import inf
+
 from minicloud.http.messages import Request
 from minicloud.http.problems import Code
 from minicloud.node.node import Node
+from minicloud.web.routing import Header
 
 SILENT_S = 2.0
 """A node that has lost its leader closes a connection after this many seconds of silence.
@@ -28,16 +33,25 @@ If the node is off the network, all its connections have been silent for longer 
 time it notices the loss. Clients that still reach the node, and keep using it, stay connected.
 """
 
+SENT_AFTER = Header(
+    "Minicloud-Sent-After",
+    "A `Minicloud-Revision` that you have just seen. It proves that this restore is new.",
+    ".*",
+    (),
+)
+_REVISION = re.compile(rb"[0-9]{1,19}")
+
 
 def outdated_before(node: Node, now: float) -> float:
     """Return a time such that a connection must be closed if it has been silent since before then."""
-    if node.has_lost_leader:
-        return max(node.restored_s, now - SILENT_S)
-    return node.restored_s
+    return now - SILENT_S if node.has_lost_leader else -inf
 
 
 def check_no_restore_since(node: Node, request: Request) -> None:
     """Raise Problem (408) if this node has applied a restore since the request may have been sent."""
+    seen = request.headers.get(b"minicloud-sent-after", b"")
+    if _REVISION.fullmatch(seen) and node.restored_revision <= int(seen) <= node.store.revision:
+        return
     if request.sent_after < node.restored_s:
         raise Code.REQUEST_TIMEOUT(
             "Another restore may have taken effect after this one was sent, so this one changed nothing. "

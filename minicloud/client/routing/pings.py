@@ -60,6 +60,10 @@ class Pings:
         call.limits.add_extra_time()
         if not call.has_time_for(server, self._transport.now()):
             return FailedAttempt(server, "the request timed out")
+        is_restore = request.upload is not None
+        if is_restore and not isinstance(first, FailedAttempt) and (revision := first.header("Minicloud-Revision")):
+            # Without this proof, a node could take the restore for a late copy of the previous one.
+            request = evolve(request, headers=(*request.headers, ("Minicloud-Sent-After", revision)))
         send = partial(self._redirects.follow, server, request, min(until, call.limits.deadline))
         if not _needs_further_pings(request):
             return await send()

@@ -49,11 +49,42 @@ def test_a_long_pause_is_a_loss_although_heartbeats_wait_in_the_socket(voters):
     process = world.process("n1" if voters == 1 else some_follower(world))
     losses = record_losses(world)
     process.stop_acting()
-    world.run(3.2)
+    world.run(5.3)
     assert process.node.has_lost_leader
     process.act_again()
     world.until(lambda: not process.node.has_lost_leader, 5.0)
     assert losses == [process.node_id]
+
+
+@pytest.mark.parametrize("role", ["single", "leader", "follower"])
+def test_stalls_are_no_loss_even_if_one_follows_another(role):
+    world = world_of(1 if role == "single" else 3)
+    leader = elect(world)
+    process = world.process(some_follower(world)) if role == "follower" else leader
+    losses = record_losses(world)
+    for _ in range(3):
+        process.stop_acting()
+        world.run(4.7)
+        assert not process.node.has_lost_leader
+        process.act_again()
+        world.run(0.001)
+    world.run(4.0)
+    assert losses == []
+
+
+def test_a_stall_only_delays_a_real_loss_and_does_not_end_it():
+    world = world_of()
+    elect(world)
+    process = world.process(some_follower(world))
+    isolate(world, process.node_id)
+    world.run(0.1)
+    losses = record_losses(world)
+    for _ in range(2):
+        process.stop_acting()
+        world.run(4.0)
+        process.act_again()
+        world.run(3.2)
+        assert losses == [process.node_id]
 
 
 @pytest.mark.thorough(but_first=1)

@@ -116,17 +116,36 @@ def test_a_follower_that_has_not_heard_of_the_repetition_does_not_forward_a_late
 
 
 @each_node
-def test_a_restore_closes_the_connections_that_stay_silent_but_refuses_no_other_request(world, role):
+def test_a_restore_disturbs_no_other_connection(world, role):
     silent = world.connect(role)
-    busy = world.connect(role)
     world.put("host")
     backup = download(world)
     assert restore(world, backup).code == 200
+    world.pass_time(SILENT_S + CHECK_INTERVAL_S)
+    assert silent.transport.value() == b""
+    silent.request("PUT", "/kv/order", {}, b"paid")
+    assert silent.response().code == 200
+    silent.request("POST", "/raft/restore", NDJSON, backup)
+    assert silent.response().code == 200
+
+
+@each_node
+@pytest.mark.parametrize(("seen", "status"), [("after", 200), ("before", 408), ("9" * 19, 408), ("new", 408)])
+def test_on_an_old_connection_a_restore_must_prove_that_it_follows_the_previous_one(world, role, seen, status):
+    of_proxy = world.connect(role)
+    revisions = {"before": world.put("host")}
+    backup = download(world)
+    revisions["after"] = restore(world, backup).json["revision"]
+    of_proxy.request("POST", "/raft/restore", NDJSON | {"Minicloud-Sent-After": str(revisions.get(seen, seen))}, backup)
+    assert of_proxy.response().code == status
+
+
+def test_a_follower_that_lags_takes_a_second_restore_right_after_the_first(world):
+    world.put("host")
+    backup = download(world)
     settle(world.cluster)
-    busy.request("PUT", "/kv/order", {}, b"paid")
-    assert busy.response().code == 200
-    world.pass_time(CHECK_INTERVAL_S)
-    assert silent.closing
-    assert not busy.closing
-    busy.request("POST", "/raft/restore", NDJSON, backup)
-    assert busy.response().code == 200
+    traffic = Traffic(world.cluster)
+    traffic.hold(AppendEntries, target=world.id_of("follower"))
+    world.cluster.clock.call_in(0.2, traffic.release)
+    assert [restore(world, backup, node="follower").code for _ in range(2)] == [200, 200]
+    world.cluster.network.script = None

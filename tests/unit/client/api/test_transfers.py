@@ -1,13 +1,15 @@
 """An import is applied once and passes a proxy's limit. An export that is cut short is noticed."""
 
+import io
 import json
 from codecs import BOM_UTF8
 from io import StringIO
 
+import httpx
 import pytest
 
 from minicloud.backups.format import EXPORT_END_LINE
-from minicloud.client import ErrorResponse, OutcomeUnknown, Unavailable
+from minicloud.client import Client, ErrorResponse, OutcomeUnknown, Unavailable
 from minicloud.client.api import import_parts
 from minicloud.client.requests import ClientRequest
 from tests.support.scripted_servers import NO_LEADER, Network, document, raw, silence
@@ -145,3 +147,17 @@ def test_a_node_marks_the_end_only_if_it_is_asked(network: Network, cluster) -> 
 
     assert network.result(fetch(accept)) == ("", plain)
     assert network.result(fetch(accept, ("Minicloud-Export-End", "line"))) == ("line", plain + EXPORT_END_LINE)
+
+
+def test_a_restore_names_the_revision_that_its_ping_has_seen():
+    named = []
+
+    def respond(request):
+        if request.url.path == "/raft/ping":
+            return httpx.Response(204, headers={"Minicloud-Revision": "17"})
+        named.append(request.headers["Minicloud-Sent-After"])
+        return httpx.Response(200, json={"restored": 0, "revision": 18})
+
+    with Client("a:9001", transport=httpx.MockTransport(respond)) as kv:
+        kv.restore(io.BytesIO(b"{}"))
+    assert named == ["17"]
