@@ -12,28 +12,55 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.logger import Logger
 
+from minicloud.http.problems import Code, Problem
+from minicloud.node.errors import NO_LEADER_YET
 from minicloud.node.node import Node
 from minicloud.web.limits import LEADER_LOSS_CHECK_S
+
+_LOST = (
+    "No leader is known, for longer than an election takes. A majority of the voters must be running, "
+    "and must reach this node. 'cloudctl status' shows which are up."
+)
+
+_log = Logger()
+
+
+def explain_no_leader(node: Node, problem: Problem) -> Problem:
+    """Return a ``no_leader`` problem with its likely cause. It keeps any count of the keys that were written."""
+    if node.status().state == "Removed":
+        return Code.REMOVED("This node was removed from its cluster; ask a member.", **problem.extra)
+    if node.has_lost_leader:
+        return problem.amended(problem.detail.replace(NO_LEADER_YET, _LOST))
+    return problem
 
 
 class LeaderLoss:
     """Calls ``end_requests`` again and again while the node has lost its leader.
 
-    One call would not be enough, because a watch can resume on such a node at any time.
+    The argument is the time since the loss, in seconds. One call would not be enough, because a
+    watch can resume on such a node at any time.
     """
 
-    def __init__(self, node: Node, reactor: IReactorTime, end_requests: Callable[[], object]) -> None:
+    def __init__(self, node: Node, reactor: IReactorTime, end_requests: Callable[[float], object]) -> None:
         self._node = node
         self._reactor = reactor
         self._end_requests = end_requests
         self._timer: IDelayedCall | None = None
-        node.when_leader_is_lost(self._check_later)
+        self._lost_at = 0.0
+        self._is_logged = False
+        node.when_leader_is_lost(self._begin)
 
     def stop(self) -> None:
         """Cancel the next check."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
+
+    def _begin(self) -> None:
+        self._lost_at = self._reactor.seconds()
+        self._is_logged = False
+        self._check_later()
 
     def _check_later(self) -> None:
         self.stop()
@@ -45,4 +72,12 @@ class LeaderLoss:
         self._check_later()
         # If a leader has just spoken, has_lost_leader stays true until the next tick.
         if not self._node.hears_leader:
-            self._end_requests()
+            self._log_once()
+            self._end_requests(self._reactor.seconds() - self._lost_at)
+
+    def _log_once(self) -> None:
+        status = self._node.status()
+        has_other_cause = status.state == "Removed" or status.problem
+        if not (self._is_logged or has_other_cause):
+            self._is_logged = True
+            _log.warn("{problem}", problem=_LOST)

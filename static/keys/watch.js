@@ -109,7 +109,7 @@ function reloadAfterFailure() {
 }
 
 function onBlock(block) {
-  if (/^: (no_leader|suspended)/m.test(block)) lacksLeader = true;
+  if (/^: (no_leader|removed|suspended)/m.test(block)) lacksLeader = true;
   else if (/^(: heartbeat|data:)/m.test(block)) lacksLeader = false;
   const { event, id, data } = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s, 2)));
   position = id ?? position;

@@ -1,6 +1,7 @@
 """A node is cut off from its peers, but not from its clients. It lets them go, but not in an election."""
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from tests.sim.stage import elect, isolate, rejoin, settle, world_of
 from tests.support.world import RealWorld
@@ -179,3 +180,52 @@ def test_with_raised_timeouts_a_watch_ends_later_and_a_stale_one_stays(role):
     wait(world, 3 * 7 + 0.6)
     assert has_ended(watcher)
     assert not stale.connection.closing
+
+
+BROWSER = {"Accept": "text/event-stream", "User-Agent": "Mozilla/5.0"}
+
+
+@pytest.mark.thorough(but_first=1)
+@CUT_OFF
+def test_the_watch_of_a_browser_survives_a_short_outage_but_not_a_long_one(world, role):
+    browser = Watcher(world, node=role, headers=BROWSER)
+    dashboard = Watcher(world, node=role, headers=BROWSER | {"Accept": "*/*"})
+    isolate(world.cluster, world.id_of(role))
+    wait(world, BOUND_S)
+    assert has_ended(dashboard)
+    wait(world, 5)
+    rejoin(world.cluster, world.id_of(role))
+    settle(world.cluster)
+    revision = world.put("a?forward")
+    wait(world, 1)
+    assert [event_id for _, event_id, _ in browser.events()] == [str(revision)]
+    isolate(world.cluster, world.id_of(role))
+    wait(world, 31)
+    assert not browser.connection.closing
+    wait(world, BOUND_S)
+    assert has_ended(browser)
+
+
+@CUT_OFF
+def test_a_removed_node_tells_its_watches_that_it_was_removed(world, role):
+    watchers = [Watcher(world, node=role, headers=headers) for headers in ({}, BROWSER)]
+    with capturedLogs() as events:
+        world.node().remove(world.id_of(role), force=False, timeout_s=5.0)
+        wait(world, BOUND_S + 1)
+    for watcher in watchers:
+        assert watcher.blocks[-1].startswith(": removed: This node was removed")
+    assert not any("majority" in formatEvent(event) for event in events)
+
+
+def test_a_node_stops_speaking_of_an_election_once_it_has_lost_its_leader(world):
+    def detail():
+        return world.begin("GET", "/kv/a?timeout=100ms", node="follower").json["detail"]
+
+    with capturedLogs() as events:
+        isolate(world.cluster, world.id_of("follower"))
+        wait(world, 1.5)
+        assert "an election may be under way" in detail()
+        wait(world, 5)
+    assert "A majority of the voters must be running" in detail()
+    assert "cloudctl status" in detail()
+    assert list(map(formatEvent, events)).count(detail()) == 1
