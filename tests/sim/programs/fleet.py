@@ -209,7 +209,7 @@ class Fleet:
     def _wait_for_followers(self) -> None:
         self.is_catching_up = True
         until_s = self.world.clock.rightNow + CATCH_UP_S
-        while lacking := next(filter(None, (follower.lacks() for follower in self.followers)), ""):
+        while lacking := next(filter(None, (each.lacks() for each in self.followers if not each.is_excused)), ""):
             if self.world.clock.rightNow > until_s:
                 raise Violation("watches and mirrors catch up", f"{CATCH_UP_S} s after the last program: {lacking}")
             self.world.run(0.1)

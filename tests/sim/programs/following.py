@@ -53,6 +53,11 @@ class FollowingProgram:
         """Return what it has not seen yet; empty if it is up to date."""
         raise NotImplementedError
 
+    @property
+    def is_excused(self) -> bool:
+        """Whether it cannot catch up, and does not claim to be up to date."""
+        return self.program.host.knows_no_member
+
     async def follow(self) -> None:
         """Follow the keys until the run ends, or until an error."""
         raise NotImplementedError
@@ -195,6 +200,10 @@ class MirrorReader(FollowingProgram):
         if self._mirror.is_stale or self._shown() != wanted:
             return f"the mirror of {self.who} has {self._shown()}, not {wanted}; is_stale is {self._mirror.is_stale}"
         return ""
+
+    @property
+    def is_excused(self) -> bool:
+        return super().is_excused and (self._mirror is None or self._mirror.is_stale)
 
     def _shown(self) -> dict[str, bytes]:
         return {PREFIX + key: value for key, value in self._mirror.snapshot().items()}

@@ -47,6 +47,7 @@ class Host:
         self.world.note("uses", name, "AsyncClient" if self.uses_asyncio else "TwistedClient")
         self.uses_balancer = uses_balancer
         names = [BALANCER] if uses_balancer else sorted(self.world.machines)
+        self._server_names = names
         self.servers = [f"http://{name}:{HTTP_PORT}" for name in random.sample(names, len(names))]
         self.reactor = Reactor(tcp, self, ProcessClock(self.world.clock, self, FASTEST_CLOCK, 0.0))
         self.reactor.on_dial = self._count_dial
@@ -57,6 +58,12 @@ class Host:
         self._clients: list[AsyncClient | TwistedClient] = []
         self._work: list[asyncio.Task[None] | Deferred[None]] = []
         """All tasks and Deferreds, so that the garbage collector ends none."""
+
+    @property
+    def knows_no_member(self) -> bool:
+        """Whether all the servers of this host's clients were removed from the cluster."""
+        is_member = (self.world.configuration.get(name) is not None for name in self._server_names)
+        return not self.uses_balancer and not any(is_member)
 
     def new_client(self, token: str) -> AsyncClient | TwistedClient:
         """Return a client with connections of its own."""
