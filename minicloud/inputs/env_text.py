@@ -31,8 +31,6 @@ _CONTINUED = re.compile(r"[ \t]\\\n|.\\\n[ \t]+[^\s#]")
 """Matches a backslash that joins two lines in a shell and in systemd, but not in Docker. It does
 not match the backslash at the end of a Windows path.
 """
-_SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|.*[ \t]#)[ \t]*+(?:[^\\]*[^\\ \t])?)?")
-"""Matches a line that means the same in a ``.env`` file and in a ``.properties`` file."""
 
 _DRIVE = re.compile(r"""[A-Za-z]:\\(?![\\"]|\$.*(?:'|\\\\))""", re.DOTALL)
 """Matches a path such as ``C:\\temp`` whose backslashes are not doubled. It does not match what an
@@ -104,17 +102,6 @@ def in_any_dialect(text: str) -> tuple[list[Assignment], int]:
         if one != other:
             return preferred, one.line
     return preferred, 0
-
-
-def reject_other_meaning_as_properties(text: str) -> None:
-    """Raise BadInput unless each line means the same in a ``.env`` file and in a ``.properties`` file of Java."""
-    for number, line in enumerate(text.split("\n"), 1):
-        if not _SAME_AS_PROPERTY.fullmatch(line):
-            raise BadInput(
-                "expected a plain NAME=value, because .properties and .env files differ in quotes, backslashes, "
-                "comments and spaces at the end. Convert the file to JSON or YAML, or read it with --format env",
-                number,
-            )
 
 
 def _unescape(text: str, line: int) -> str:

@@ -42,6 +42,9 @@ _ENV_VALUE = re.compile(
     r"""^[ \t]*+(?:export[ \t]++)?[\w./-]++[ \t]*+(=)[ \t]*+(?:'[^']*+'|"(?:[^"\\]++|\\[\s\S])*+")?""", re.MULTILINE
 )
 
+PROPERTY = re.compile(r"^[ \t\f]*+(?![#!]|\\\n)(?:[^\\\n]++|\\[\s\S])++", re.MULTILINE)
+"""Matches one property of a ``.properties`` file, with the lines that continue it."""
+
 
 def json_exceeds(text: str, limit: int) -> bool:
     """Return whether JSON has more than ``limit`` values. Lists and objects count, too."""
@@ -56,6 +59,11 @@ def toml_exceeds(text: str, limit: int) -> bool:
 def env_exceeds(text: str, limit: int) -> bool:
     """Return whether a ``.env`` file has more than ``limit`` assignments."""
     return _exceeds(text, limit, _ENV_VALUE, "=")
+
+
+def properties_exceed(text: str, limit: int) -> bool:
+    """Return whether a ``.properties`` file has more than ``limit`` properties."""
+    return _is_longer(PROPERTY.finditer(text), limit)
 
 
 def _exceeds(text: str, limit: int, pattern: re.Pattern[str], characters: str) -> bool:

@@ -56,8 +56,9 @@ def format_of(file: TextFile, name: str, *, if_empty: str) -> str:
 def _format_of_document(file: TextFile, name: str, number: int, text: str, found: dict[str, Any]) -> str:
     """``text`` is the first line that counts, and ``found`` is the JSON object in it, if any."""
     if name.endswith(".properties"):
-        env_text.reject_other_meaning_as_properties(text_of_env(file))
-        return "env"
+        if text.startswith("{"):  # Java would accept this, but it may be a saved error of an API.
+            raise BadInput("this looks like JSON. Choose with --format json or --format properties", number)
+        return "properties"
     if name.endswith((".yaml", ".yml")) and not is_entry(found):
         return "yaml"
     is_section = _SECTION.fullmatch(text) is not None

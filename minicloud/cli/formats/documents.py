@@ -12,11 +12,12 @@ from itertools import islice
 from typing import Any
 
 from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
-from minicloud.inputs import json_text, toml_text, yaml_text
+from minicloud.inputs import json_text, properties_text, toml_text, yaml_text
 from minicloud.inputs.entries import ImportedKey
+from minicloud.inputs.env_text import Assignment
 from minicloud.inputs.nested import flat_settings
 from minicloud.inputs.text import BadInput, TextFile
-from minicloud.inputs.value_counts import env_exceeds, json_exceeds, toml_exceeds
+from minicloud.inputs.value_counts import env_exceeds, json_exceeds, properties_exceed, toml_exceeds
 
 MAX_SETTINGS = 1_000_000
 """The maximum number of values in a settings file. A limit is needed because all keys of such a
@@ -79,12 +80,28 @@ def parse_yaml(file: TextFile, number: int) -> tuple[Any, Any]:
     if yaml_text.has_more_values(text, MAX_SETTINGS):
         raise too_many()
     found = yaml_text.documents(text)
-    if number > len(found) or (not number and len(found) > 1):
-        lines = ", ".join(f"{each} at line {root.start_mark.line + 1}" for each, (_, root) in enumerate(found[:9], 1))
-        raise BadInput(f"choose one of its {len(found)} YAML documents with --document N ({lines or 'none'})")
+    _check_choice(number, [root.start_mark.line + 1 for _, root in found], "YAML")
     document, root = found[max(number, 1) - 1] if found else (None, None)
     yaml_text.reject_dropped_values(text, root)
     return document, root
+
+
+def parse_properties(file: TextFile, number: int) -> list[Assignment]:
+    """Return the properties of one document. ``number`` chooses it as in :func:`parse_yaml`."""
+    text = file.text()
+    if properties_exceed(text, MAX_SETTINGS):
+        raise too_many()
+    found = properties_text.documents(text)
+    _check_choice(number, [document[0].line for document in found], "Spring")
+    return found[max(number, 1) - 1] if found else []
+
+
+def _check_choice(number: int, first_lines: list[int], kind: str) -> None:
+    """Check ``--document`` against a file whose documents begin at ``first_lines``."""
+    count = len(first_lines)
+    if number > count or (not number and count > 1):
+        lines = ", ".join(f"{each} at line {line}" for each, line in enumerate(first_lines[:9], 1))
+        raise BadInput(f"choose one of its {count} {kind} documents with --document N ({lines or 'none'})")
 
 
 def parse_toml(file: TextFile) -> dict[str, Any]:

@@ -1,0 +1,62 @@
+"""Parses ``.properties`` files as ``java.util.Properties`` does."""
+
+from __future__ import annotations
+
+import re
+
+from minicloud.inputs.env_text import Assignment
+from minicloud.inputs.text import BadInput
+from minicloud.inputs.value_counts import PROPERTY
+
+MAX_VALUE_LINES = 500
+"""The maximum number of lines of one value. That is several times the length of a certificate."""
+
+_CONTINUATION = re.compile(r"\\\n[ \t\f]*")
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
+_COMMENT_BLOCK = re.compile(r"^[ \t\f]*+([#!]).*(?:\n[ \t\f]*+\1.*)*+", re.MULTILINE)
+"""Matches adjacent comment lines that begin with the same character."""
+
+
+def documents(text: str) -> list[list[Assignment]]:
+    """Return the properties of each of Spring Boot's documents, without the empty documents.
+
+    Raises BadInput, whose message never contains a value.
+    """
+    found: list[list[Assignment]] = []
+    line = 1
+    position = 0
+    for match in PROPERTY.finditer(text):
+        comments = text[position : match.start()]
+        if not found or _has_separator(comments):
+            found.append([])
+        line += comments.count("\n")
+        found[-1].append(_parse(match[0], line))
+        line += match[0].count("\n")
+        position = match.end()
+    return found
+
+
+def _has_separator(comments: str) -> bool:
+    """Return whether a new document begins. Spring ignores a ``#---`` inside a longer comment."""
+    return any(block[0].rstrip() in ("#---", "!---") for block in _COMMENT_BLOCK.finditer(comments))
+
+
+def _parse(source: str, line: int) -> Assignment:
+    """Parse the lines of one property."""
+    import javaproperties
+
+    if source.count("\n") >= MAX_VALUE_LINES:
+        raise BadInput(f"expected a value of at most {MAX_VALUE_LINES} lines; join some of its lines", line)
+    try:
+        # Join the lines here, because javaproperties needs quadratic time for that.
+        parsed = javaproperties.loads(_CONTINUATION.sub("", source))
+    except javaproperties.InvalidUEscapeError:
+        raise BadInput("expected four hexadecimal digits after \\u; in a path, double each backslash", line) from None
+    name, value = parsed.popitem()
+    if not name:
+        raise BadInput("expected a name before = or :", line)
+    if name.startswith("<"):
+        raise BadInput("expected NAME=value, found <, as in XML or a saved error page", line)
+    if _SURROGATE.search(name + value):
+        raise BadInput("a \\u escape is a lone surrogate, which is only half of a character", line)
+    return Assignment(line, name, value)

@@ -1,0 +1,93 @@
+"""A ``.properties`` file gives the values that ``java.util.Properties`` reads from it."""
+
+from io import BytesIO
+
+import pytest
+
+from minicloud.cli.formats.import_files import KeyFile
+from minicloud.inputs.properties_text import MAX_VALUE_LINES
+from minicloud.inputs.text import BadInput, TextFile
+from tests.support.saved_files import SAVED
+
+
+def read(content: str | bytes, chosen: str | None = None, *, document: int = 0, encoding: str = "") -> dict[str, str]:
+    file = TextFile(BytesIO(content.encode() if isinstance(content, str) else content), encoding)
+    found = KeyFile(file, "App.Properties", chosen, document).read()
+    return {entry.key: entry.value.decode() for _, entry in found.entries}
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (' db.url = jdbc:x://a?b=c#d "e"\r\nempty= \r\n', {"db.url": 'jdbc:x://a?b=c#d "e"', "empty": ""}),
+        ("a=\"b\"\nc = 'd' #e \n", {"a": '"b"', "c": "'d' #e "}),
+        ("a: 1\nb 2\nc\nd[0]=3\ne\\ f\\==4", {"a": "1", "b": "2", "c": "", "d[0]": "3", "e f=": "4"}),
+        ("a=x\\://caf\\u00e9\\n\\ud83d\\ude00", {"a": "x://café\n😀"}),
+        ("a=C:\\\\data\\\\\nb=<b>", {"a": "C:\\data\\", "b": "<b>"}),
+        ("a=b,\\\n   c=d\\\n#---\ne=f\\\n\ng=h\\", {"a": "b,c=d#---", "e": "f", "g": "h"}),
+        ("! a comment \\\na=1\n  # C:\\users \\\nb=2\n\\\n\n", {"a": "1", "b": "2"}),
+        ("a=1\na=2\u2028\x853", {"a": "2\u2028\x853"}),
+        ("\\\n# a comment \\\na=1", {"a": "1"}),
+        ("//host/a=1", {"//host/a": "1"}),
+        ("! only a comment", {}),
+    ],
+)
+def test_the_syntax_is_that_of_java(text: str, expected: dict[str, str]) -> None:
+    assert read(text) == expected
+
+
+def test_the_encoding_does_not_change_the_keys() -> None:
+    text = "größe=sehr \\\n  groß\n"
+    for how in SAVED.keys() - {"blank lines"}:  # That variant adds spaces, which Java keeps.
+        assert read(SAVED[how](text)) == {"größe": "sehr groß"}, how
+    assert read(text.encode("latin-1"), encoding="latin-1") == {"größe": "sehr groß"}
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("=secret", "expected a name"),
+        ("  <html>secret", "error page"),
+        ("a=secret\\ud83d", "lone surrogate"),
+        ("\\ude00=secret", "lone surrogate"),
+        ("a=C:\\usecret", "double each backslash"),
+    ],
+)
+def test_an_error_names_the_line_but_not_the_value(line: str, message: str) -> None:
+    with pytest.raises(BadInput, match=f"line 5: .*{message}") as raised:
+        read(f"# first\na=1\\\n2\n\n{line}\n")
+    assert "secr" not in str(raised.value)
+
+
+def test_the_format_overrides_the_name() -> None:
+    assert read('a="b" #c', "env") == {"a": "b"}
+    with pytest.raises(BadInput, match="looks like JSON"):
+        read('{"message": "Not Found"}')
+    assert read("{a}=b", "properties") == {"{a}": "b"}
+
+
+def test_the_lines_of_a_value_are_limited() -> None:
+    lines = "\\\n".join("x" * MAX_VALUE_LINES)
+    assert read(f"a={lines}") == {"a": "x" * MAX_VALUE_LINES}
+    with pytest.raises(BadInput, match="line 1: expected a value of at most 500 lines"):
+        read(f"a=\\\n{lines}")
+
+
+def test_the_number_of_values_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minicloud.cli.formats.documents.MAX_SETTINGS", 2)
+    assert len(read("# a=1\na=\\\nb=\\\nc\n \nd\n")) == 2
+    with pytest.raises(BadInput, match="at most 2 settings"):
+        read("a\nb: 1\nc 2\n")
+
+
+@pytest.mark.parametrize("separator", ["#---", "!---", "#--- ", "# old\n\n#---\n", "! old\n#---"])
+def test_one_of_several_documents_must_be_chosen(separator: str) -> None:
+    text = f"url=db\n{separator}\nurl=memory\n"
+    with pytest.raises(BadInput, match="choose one of its 2 Spring documents with --document N"):
+        read(text)
+    assert [read(text, document=number) for number in (1, 2)] == [{"url": "db"}, {"url": "memory"}]
+
+
+@pytest.mark.parametrize("comment", ["#----", " #---", "# ---", "#--- title", "#---\n# title\n#---"])
+def test_comments_and_empty_documents_do_not_count(comment: str) -> None:
+    assert read(f"#---\na=1\n{comment}\nb=2\n#---\n") == {"a": "1", "b": "2"}
