@@ -19,6 +19,8 @@ _ETCD_OR_CONSUL_TEXT = re.compile(r'"ClusterID" : |[^\s:"\'=]+:\S')
 
 Both can be valid YAML, but reading them as YAML would give the wrong keys.
 """
+_PASSWORD_PROMPT = re.compile(rb'Password:(\s*\{"header"| \s*\Z)')
+"""Matches etcdctl's prompt. The export follows it, or nothing if the password was wrong."""
 USE_EXPORTS = "expected the output of 'consul kv export' or of 'etcdctl get -w json' (API version 3)"
 _SECTION = re.compile(r"""^[ \t]*\[\[?[ \t]*[A-Za-z_][\w. "'-]*\]\]?[ \t]*(#.*)?$""", re.MULTILINE)
 _ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
@@ -45,7 +47,7 @@ def format_of(file: TextFile, name: str, *, if_empty: str) -> str:
     if found.get("format") == backup_format.FORMAT:
         return "backup"
     if not text:
-        return if_empty
+        return "properties" if name.lower().endswith(".properties") else if_empty
     if text.startswith("```"):
         raise BadInput("expected no ``` around the text, as Markdown has it", number)
     if len(first_lines) > 1 and is_entry(found):
@@ -70,10 +72,18 @@ def _format_of_document(file: TextFile, name: str, number: int, text: str, found
     if env_text.NAME.match(text) and not is_ini:
         return "toml" if _has_sections(text_of_env(file)) else "env"
     if _YAML_LINE.match(text):
+        reject_password_prompt(file)
         if _ETCD_OR_CONSUL_TEXT.match(text):
             raise BadInput(f"{USE_EXPORTS}. If the file has settings, use --format yaml", number)
         return "yaml"
     raise BadInput("expected JSON, YAML, TOML or NAME=value; 'cloudctl import --help' lists the formats", number)
+
+
+def reject_password_prompt(file: TextFile) -> None:
+    """Raise BadInput if ``etcdctl --user NAME`` has written its prompt into the file."""
+    if _PASSWORD_PROMPT.match(b"\n".join(line for _, line in _first_lines(file))):
+        advice = "Delete 'Password:' from it, or export again with --user NAME:PASSWORD"
+        raise BadInput(f"the file begins with etcdctl's password prompt. {advice}")
 
 
 def has_one_line(file: TextFile) -> bool:

@@ -24,6 +24,8 @@ class PreparedImport:
         """How many keys of the file were not selected."""
         self.lacks_locks = False
         """Whether locks were among the selected keys. They are left out."""
+        self.leased_keys: list[str] = []
+        """The keys that had a lease in etcd, with the names that they get in the cluster."""
         self.largest = ImportedKey("", b"")
         """The entry with the longest value."""
         self._origins = array("Q")
@@ -51,6 +53,8 @@ class PreparedImport:
             key = prefix + entry.key
             value = entry.value
             check_limits(key, value, line)
+            if entry.has_etcd_lease:
+                self.leased_keys.append(key)
             if len(value) > len(self.largest.value):
                 self.largest = ImportedKey(key, value)
             self.lines.write(_line(key, value, entry.ttl_ms, entry.flags))
