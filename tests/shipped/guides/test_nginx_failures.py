@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,7 @@ from tests.support.ports import free_ports
 from tests.support.threaded_server import HANG_UP, ReceivedRequest, Reply, ThreadedServer
 
 WRITES = ("PUT", "DELETE", "POST")
+BLOCKING_QUERY = "/v1/kv/k?consistent&index=7"
 
 
 class ScriptedNode:
@@ -82,15 +84,38 @@ def test_a_read_is_repeated_on_another_node(
     assert nodes[0].requests
 
 
-@pytest.mark.parametrize(("status", "expected"), [(None, 502), (503, 503), (504, 504)])
+@pytest.mark.parametrize(("status", "expected"), [(None, 502), (500, 500), (503, 503), (504, 504)])
 def test_a_write_that_was_sent_is_never_repeated(
     proxy: NginxProxy, nodes: list[ScriptedNode], status: int, expected: int
 ) -> None:
     for node in nodes:
         node.status = status
-    sent = sorted((method, f"/kv/k{query}", b"v") for method in WRITES for query in ("", "?timeout=1m"))
+    sent = sorted((method, f"/kv/k{query}", b"v") for method in WRITES for query in ("", "?timeout=1m", "?wait=1m"))
     assert [proxy.ask(*request)[0] for request in sent] == [expected] * len(sent)
     assert received(nodes) == sent
+
+
+@pytest.mark.parametrize(("path", "status"), [(BLOCKING_QUERY, 500), ("/kv/k?wait=1m", 503)])
+def test_a_waiting_read_outlasts_the_restart_of_every_node(tmp_path: Path, path: str, status: int) -> None:
+    statuses = itertools.cycle([status, status, status, 200])
+    ports = free_ports(3)
+    with contextlib.ExitStack() as stack:
+        for port in ports:
+            stack.callback(ThreadedServer(lambda _: Reply(next(statuses), b""), port=port).stop)
+        proxy = stack.enter_context(nginx_for(tmp_path, ports))
+        assert proxy.ask("GET", path)[0] == 200
+        assert proxy.ask("GET", path)[0] == 200, "also while nginx avoids all nodes"
+
+
+@pytest.mark.parametrize(("status", "stopped"), [(500, 0), (500, 1), (500, 2), (503, 0)])
+def test_without_a_leader_a_blocking_query_gets_the_error_of_a_node(
+    proxy: NginxProxy, nodes: list[ScriptedNode], status: int, stopped: int
+) -> None:
+    for node in nodes:
+        node.status = status
+    for node in nodes[:stopped]:
+        node.stop()
+    assert {proxy.ask("GET", BLOCKING_QUERY) for _ in range(6)} == {(status, b"from a node")}
 
 
 def test_an_election_leaves_no_outage_behind(proxy: NginxProxy, nodes: list[ScriptedNode]) -> None:
