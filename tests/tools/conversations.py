@@ -628,6 +628,7 @@ def status_and_agent(t: Transcript) -> None:
     t.note("the leader is one of the peers", leader.json() in peers.json())
     t.note("the data centre", agent.json()["Config"]["Datacenter"])
     t.note("the parts of agent/self", sorted(agent.json()))
+    t.note("the fields of the member", sorted(agent.json()["Member"]))
     t.note("the version", agent.json()["Config"]["Version"])
     t.note("the agent names the leader", agent.json()["Stats"]["consul"]["leader_addr"] == leader.json())
     with t.differing("`/v1/agent/self`"):

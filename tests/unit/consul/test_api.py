@@ -128,6 +128,12 @@ def test_the_status_and_the_agent(consul):
     assert agent["Stats"]["consul"]["leader_addr"] == consul.world.member().raft_addr
 
 
+def test_the_member_has_the_versions_that_java_clients_require(consul):
+    member = document(consul.get("agent/self"))["Member"]
+    for kind in ("Protocol", "Delegate"):
+        assert 0 < member[f"{kind}Min"] <= member[f"{kind}Cur"] <= member[f"{kind}Max"]
+
+
 def test_metrics_have_no_text_of_the_client(consul):
     consul.put("kv/secret", node="leader")
     for path in ("kv/secret", "kv/secret?keys", "kv/secret?keys&index=1", f"session/info/{UNKNOWN}", "secret"):

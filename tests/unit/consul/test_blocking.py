@@ -42,6 +42,20 @@ def test_the_index_is_the_same_after_a_quiet_wait(consul, path):
     assert (response.code, response.body, index_of(response)) == (first.code, first.body, index_of(first))
 
 
+@pytest.mark.parametrize("flag", ["recurse", "keys&stale"])
+def test_only_an_empty_prefix_with_an_old_index_ends_its_wait_early(consul, flag):
+    old = consul.world.put("full/a")
+    current = consul.world.put("other")
+    consul.get("kv/other")  # The follower catches up.
+    paths = (f"kv/empty/?{flag}&index={current}", f"kv/full/?{flag}&index={old}", f"kv/missing?index={old}")
+    others = [consul.blocked(path) for path in paths]
+    early = consul.blocked(f"kv/empty/?{flag}&index={old}")
+    newest = consul.world.put("meanwhile")
+    consul.world.cluster.until(lambda: has_response(early), 1)
+    assert (early.response().code, index_of(early.response())) == (404, newest)
+    assert not any(map(has_response, others))
+
+
 def test_a_short_watch_buffer_counts_as_a_change_unless_the_node_has_watched(consul, monkeypatch):
     index = consul.world.put("p/a")
     waiting = consul.blocked(f"kv/p/?recurse&index={index}&wait=100ms")

@@ -117,6 +117,12 @@ def test_a_prefix_like_a_pattern_or_a_list_gives_a_warning(
     assert f"Warning: {prefix!r} is one prefix" in created.err
 
 
+def test_a_final_comma_is_no_list(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
+    created = cloudctl("token", "create", "shop", "--read-prefix", "config/shop,")
+    assert created.status == 0
+    assert "is one prefix" not in created.err
+
+
 def test_a_permanent_replacement_of_an_expiring_token_gives_a_warning(
     cluster: StandInCluster, cloudctl: Cloudctl
 ) -> None:
