@@ -43,7 +43,6 @@ ELSEWHERE = {
     "systemd": "tests/shipped/test_packaging.py",
     "systemd-check": "tests/shipped/test_packaging.py",
     "systemd-upgrade": "tests/shipped/test_packaging.py",
-    "systemd-downgrade": "tests/shipped/test_packaging.py",
     "systemd-wipe": "tests/shipped/test_packaging.py",
     "systemd-recover": "tests/shipped/test_packaging.py",
     "kubernetes": "tests/shipped/test_kubernetes.py",

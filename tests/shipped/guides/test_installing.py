@@ -127,6 +127,49 @@ def test_a_cluster_runs_without_a_checkout(
     check_cluster(elsewhere, [str(scripts / "cloudctl"), "dev", "--port", str(port)], port, offline(scripts))
 
 
+def upgrade_of_production(scripts: Path) -> list[str]:
+    """Return the command that upgrades a node, for another environment and without systemd."""
+    if sys.platform == "win32":
+        pytest.skip("the commands are for a POSIX shell")
+    (text,) = (each.block.text for each in examples("docs/production.md") if each.block.mark == "systemd-upgrade")
+    return ["sh", "-ec", "systemctl() { :; }\n" + text.replace("/opt/minicloud/bin", str(scripts))]
+
+
+@pytest.mark.parametrize(
+    ("shell", "mark"),
+    [
+        ("sh", "wheel"),
+        ("sh", "git"),
+        ("sh", "systemd-upgrade"),
+        pytest.param("PowerShell", "wheel", marks=pytest.mark.powershell),
+    ],
+)
+def test_a_later_commit_of_the_same_version_replaces_the_installed_one(
+    shell: str, mark: str, clone: Path, tmp_path: Path
+) -> None:
+    scripts = tmp_path / "environment" / ("Scripts" if sys.platform == "win32" else "bin")
+    command = upgrade_of_production(scripts) if mark == "systemd-upgrade" else in_shell(shell, mark)
+    venv.create(scripts.parent, with_pip=True, symlinks=sys.platform != "win32")
+    # Unlike PYTHONPATH, a .pth file comes after the environment's own packages. So pip sees the
+    # minicloud that it has installed here, not the one that runs this test.
+    variables = offline(scripts, REPOSITORY=clone.as_uri(), COMMIT="newest")
+    packages = Path(sysconfig.get_path("purelib", "venv", {"base": scripts.parent}))
+    (packages / "borrowed.pth").write_text(variables.pop("PYTHONPATH"), encoding="utf-8")
+    run([str(scripts / "pip"), "uninstall", "--yes", "setuptools"], tmp_path, variables)  # 3.11 brings an old one.
+    git("-C", clone, "checkout", "-b", "newest")
+    run(command, clone, variables)
+
+    git("-C", clone, "mv", "minicloud/cli/main.py", "minicloud/cli/moved.py")
+    git("-C", clone, "commit", "--message", "Move a file")
+    (clone / "dist").mkdir(exist_ok=True)
+    (clone / "dist/minicloud-0.1.0-py3-none-any.whl").touch()
+    run(command, clone, variables)
+    assert (packages / "minicloud/cli/moved.py").exists()
+    assert not (packages / "minicloud/cli/main.py").exists()
+    for name in ("backup.sh", "monitoring/alerts.yml"):
+        assert (scripts.parent / "share/minicloud/configs" / name).exists()
+
+
 def test_the_table_has_the_commit_of_each_release() -> None:
     guide = (TOP / "docs/installing.md").read_text(encoding="utf-8")
     assert re.findall(r"^\| ([\d.]+) \| `(\w+)` \|$", guide, re.MULTILINE) == list(reversed(RELEASES.items()))

@@ -314,7 +314,6 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and
         "systemd",
         "systemd-check",
         "systemd-upgrade",
-        "systemd-downgrade",
         "systemd-wipe",
         "production",
     }

@@ -32,7 +32,6 @@ ON_LINUX_SERVERS = {
     "systemd-check",
     "systemd-recover",
     "systemd-upgrade",
-    "systemd-downgrade",
     "systemd-wipe",
     "nginx",
     "nginx-reload",
