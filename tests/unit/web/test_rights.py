@@ -8,7 +8,7 @@ import pytest
 
 from minicloud.consul import ConsulApi
 from minicloud.http.problems import Problem
-from minicloud.kv.commands import Abandon, Expire, PutMany, RevokeToken
+from minicloud.kv.commands import Abandon, Edit, Expire, PutMany, RevokeToken, Rewrite
 from minicloud.kv.ranges import KeyRange
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
@@ -494,3 +494,14 @@ def test_a_command_without_a_rule_is_for_the_administrator(stage, command):
     request = KvRequest(b"POST", b"/new", {}, False, token=store.tokens.get("writer"))
     with pytest.raises(Problem, check=lambda problem: problem.extra["right"] == "admin"):
         authorize(store, request, command)
+
+
+@pytest.mark.parametrize("value", [b"x", None], ids=["put", "delete"])
+def test_a_rewrite_needs_the_right_to_write_each_key_even_if_its_route_has_not_checked(stage, value):
+    store = stage.world.node().store
+    request = KvRequest(b"POST", b"/new", {}, False, token=store.tokens.get("mixed"))
+    writable = Edit("app/k", 0, value)
+    only_readable = Edit("shared/k", 0, value)
+    authorize(store, request, Rewrite((writable,)))
+    with pytest.raises(Problem, check=lambda problem: problem.extra["right"] == "write"):
+        authorize(store, request, Rewrite((writable, only_readable)))
