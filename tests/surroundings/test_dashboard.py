@@ -110,5 +110,6 @@ async def test_a_failed_service_is_noticed_and_shown(keys: KeysPage, place: Plac
     place.admin.put(record_key("shop", "web1"), record(**FAILED), ttl="1h")
     await keys.page.until_text("services-alert", "shop")
     await keys.page.click("to-services")
-    await ServicesPage(keys.page).until_rows(["web1", "failed", "12", "POOL", "the program ended with status 1"])
+    reason = "Still serves with earlier settings. The newest failed: the program ended with status 1"
+    await ServicesPage(keys.page).until_rows(["web1", "failed", "12", "POOL", reason])
     assert list(stored(place, "rollout/")) == [record_key("shop", "web1")]

@@ -152,7 +152,7 @@ def test_a_later_commit_of_the_same_version_replaces_the_installed_one(
     venv.create(scripts.parent, with_pip=True, symlinks=sys.platform != "win32")
     # Unlike PYTHONPATH, a .pth file comes after the environment's own packages. So pip sees the
     # minicloud that it has installed here, not the one that runs this test.
-    variables = offline(scripts, REPOSITORY=clone.as_uri(), COMMIT="newest")
+    variables = offline(scripts, REPOSITORY=clone.as_uri(), COMMIT="newest", PIP_COMPILE="0")
     packages = Path(sysconfig.get_path("purelib", "venv", {"base": scripts.parent}))
     (packages / "borrowed.pth").write_text(variables.pop("PYTHONPATH"), encoding="utf-8")
     run([str(scripts / "pip"), "uninstall", "--yes", "setuptools"], tmp_path, variables)  # 3.11 brings an old one.
