@@ -156,7 +156,10 @@ def test_a_later_commit_of_the_same_version_replaces_the_installed_one(
     packages = Path(sysconfig.get_path("purelib", "venv", {"base": scripts.parent}))
     (packages / "borrowed.pth").write_text(variables.pop("PYTHONPATH"), encoding="utf-8")
     run([str(scripts / "pip"), "uninstall", "--yes", "setuptools"], tmp_path, variables)  # 3.11 brings an old one.
-    git("-C", clone, "checkout", "-b", "newest")
+    # pip builds the package up to four times, so leave most of it out.
+    git("-C", clone, "checkout", "--orphan", "newest")
+    git("-C", clone, "rm", "-rf", "tests", "minicloud/*/*", ":!minicloud/cli/main.py", ":!minicloud/cli/__init__.py")
+    git("-C", clone, "commit", "--message", "A few files")
     run(command, clone, variables)
 
     git("-C", clone, "mv", "minicloud/cli/main.py", "minicloud/cli/moved.py")
