@@ -29,6 +29,7 @@ from attrs import field, frozen
 
 from minicloud.common.addresses import DEFAULT_SERVER
 from minicloud.common.limits import is_token
+from minicloud.common.secret_text import SecretText
 from minicloud.inputs.client_folder import NO_FOLDER, TOKEN_FILE, ClientFolder, CredentialFile, read_client_folder
 from minicloud.inputs.handover import Handover
 from minicloud.inputs.secret_lines import first_of
@@ -50,7 +51,7 @@ _DESCRIPTOR_PATHS = ("/dev/stdin", "/dev/fd/", "/proc/self/")
 """A path with one of these prefixes refers to a different file in each process."""
 
 
-class HttpsToken(str):
+class HttpsToken(SecretText):
     """A token that the clients send only over HTTPS."""
 
     __slots__ = ()
