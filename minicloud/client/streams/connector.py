@@ -24,7 +24,7 @@ class Connector:
         self._router = router
         self._transport = transport
         self._timeout_s = timeout_s
-        self._watched = {name: "" if text is None else plain_text(text) for name, text in watched.items()}
+        self._watched = {name: plain_text(text) for name, text in watched.items()}
         self._is_timed = is_timed
         self._pause_s = FIRST_PAUSE_S
         self._failed_servers: tuple[str, ...] = ()

@@ -276,8 +276,9 @@ def test_an_error_in_the_renewals_fires_lost(network, servers, bug):
 # Cancellation
 
 
-async def cancel_other_tasks():
-    await asyncio.sleep(0)
+async def cancel_other_tasks(have_begun=True):
+    if have_begun:
+        await asyncio.sleep(0)
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()
@@ -293,14 +294,39 @@ def test_a_block_that_cancels_all_other_tasks_still_releases_its_lock(node, capl
     assert (node.requests[-1].method, logged(caplog)) == ("DELETE", [])
 
 
-def test_a_block_whose_renewals_were_cancelled_ends_when_its_lock_expires(node):
+@pytest.mark.parametrize("have_begun", [True, False])
+def test_a_block_whose_renewals_were_cancelled_ends_when_its_lock_expires(node, have_begun):
     async def hold():
         async with asyncio.timeout(TIMEOUT_S), node.async_client(runtime=STOPPED_CLOCK).lock("lock", SHORT_TTL_S):
-            await cancel_other_tasks()
+            await cancel_other_tasks(have_begun)
             await asyncio.Event().wait()
 
     with pytest.raises(LockLost, match="CancelledError"):
         asyncio.run(hold())
+
+
+def test_the_end_of_the_loop_does_not_cut_off_a_clean_up_that_outlasts_the_lock(node):
+    was_lost = []
+    tasks = []
+
+    async def hold(entered):
+        async with node.async_client(runtime=STOPPED_CLOCK).lock("lock", SHORT_TTL_S) as lock:
+            try:
+                entered.set()
+                await asyncio.Event().wait()
+            finally:
+                async with asyncio.timeout(TIMEOUT_S):
+                    while not lock.is_lost:
+                        await asyncio.sleep(SHORT_TTL_S)
+                was_lost.append(lock.is_lost)
+
+    async def main():
+        entered = asyncio.Event()
+        tasks.append(asyncio.create_task(hold(entered)))
+        await entered.wait()
+
+    asyncio.run(main())
+    assert was_lost == [True]
 
 
 def test_a_wait_that_anyio_cancels_is_not_woken_in_each_turn_of_the_loop(node):

@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.selectreactor import SelectReactor
 
-from minicloud.client import ClientClosed, InvalidResponse, TwistedClient, Unauthorized, Unavailable
+from minicloud.client import Client, ClientClosed, InvalidResponse, TwistedClient, Unauthorized, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
 from minicloud.client.runtime import Runtime
 from minicloud.client.streams.mirror_feed import QUIET_S, Feed
@@ -427,3 +427,8 @@ def test_each_start_gets_the_refusal(network):
     for start in [Deferred.fromCoroutine(mirror.start()) for _ in range(2)]:
         with pytest.raises(Unauthorized):
             network.result(start)
+
+
+def test_a_prefix_of_none_is_refused_at_once():
+    with Client("a:9001") as kv, pytest.raises(TypeError, match="must be str"):
+        kv.mirror(None)
