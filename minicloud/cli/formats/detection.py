@@ -21,6 +21,7 @@ Both can be valid YAML, but reading them as YAML would give the wrong keys.
 """
 _PASSWORD_PROMPT = re.compile(rb'Password:(\s*\{"header"| \s*\Z)')
 """Matches etcdctl's prompt. The export follows it, or nothing if the password was wrong."""
+_HTTP_ERROR = re.compile(r"[45]\d\d\b[^=]*|Not Found|Unauthorized|Forbidden|Bad Gateway|Service Unavailable", re.I)
 USE_EXPORTS = "expected the output of 'consul kv export' or of 'etcdctl get -w json' (API version 3)"
 _SECTION = re.compile(r"""^[ \t]*\[\[?[ \t]*[A-Za-z_][\w. "'-]*\]\]?[ \t]*(#.*)?$""", re.MULTILINE)
 _ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
@@ -60,6 +61,8 @@ def _format_of_document(file: TextFile, name: str, number: int, text: str, found
     if name.endswith(".properties"):
         if text.startswith("{"):  # Java would accept this, but it may be a saved error of an API.
             raise BadInput("this looks like JSON. Choose with --format json or --format properties", number)
+        if _HTTP_ERROR.fullmatch(text.strip()) and has_one_line(file):
+            raise BadInput("this looks like a saved HTTP error. If it is a setting, use --format properties", number)
         return "properties"
     if name.endswith((".yaml", ".yml")) and not is_entry(found):
         return "yaml"

@@ -91,3 +91,15 @@ def test_one_of_several_documents_must_be_chosen(separator: str) -> None:
 @pytest.mark.parametrize("comment", ["#----", " #---", "# ---", "#--- title", "#---\n# title\n#---"])
 def test_comments_and_empty_documents_do_not_count(comment: str) -> None:
     assert read(f"#---\na=1\n{comment}\nb=2\n#---\n") == {"a": "1", "b": "2"}
+
+
+@pytest.mark.parametrize("error", ["404: Not Found", "404 page not found\n", "Unauthorized\r\n"])
+def test_a_saved_http_error_is_refused(error):
+    """Java reads it as one property, so ``apply`` would delete all other keys."""
+    with pytest.raises(BadInput, match="saved HTTP error"):
+        read(error)
+
+
+def test_properties_may_be_named_after_http_errors():
+    assert read("404=Not Found") == {"404": "Not Found"}
+    assert read("404: Not Found\n410: Gone") == {"404": "Not Found", "410": "Gone"}
