@@ -2,6 +2,9 @@
 
 import pytest
 
+from minicloud.kv.commands import Put
+from minicloud.kv.outcomes import PutDone
+from minicloud.node.errors import NotLeader
 from tests.sim.stage import elect, isolate, others, rejoin, some_follower, world_of
 
 SLOW = {"election_timeout_ms": (4000, 8000), "heartbeat_ms": 800}
@@ -70,6 +73,31 @@ def test_stalls_are_no_loss_even_if_one_follows_another(role):
         world.run(0.001)
     world.run(4.0)
     assert losses == []
+
+
+def test_a_leader_that_stalls_with_a_new_write_sends_it_to_its_successor():
+    world = world_of()
+    leader = elect(world)
+    outcomes = []
+    leader.node.submit(Put("a", b""), 10.0, outcomes.append)
+    leader.stop_acting()
+    world.run(4.0)
+    leader.act_again()
+    world.until(lambda: outcomes, 5.0)
+    assert isinstance(outcomes[0], NotLeader)
+    assert outcomes[0].leader.node_id == world.leader.node_id
+
+
+def test_a_single_node_that_stalls_with_a_new_write_carries_it_out():
+    world = world_of(1)
+    leader = elect(world)
+    outcomes = []
+    leader.node.submit(Put("a", b""), 10.0, outcomes.append)
+    leader.stop_acting()
+    world.run(4.0)
+    leader.act_again()
+    world.until(lambda: outcomes, 5.0)
+    assert isinstance(outcomes[0], PutDone)
 
 
 def test_a_stall_only_delays_a_real_loss_and_does_not_end_it():
