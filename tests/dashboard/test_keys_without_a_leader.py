@@ -103,6 +103,8 @@ async def test_a_node_that_has_restarted_alone_does_not_claim_to_be_empty(browse
     assert not any(claim in text for claim in ("No keys yet", "0 keys", "does not exist"))
 
     await page.evaluate("location.hash = '#cluster'")
+    # Until the view is displayed, innerText includes its hidden parts.
+    await page.until("document.getElementById('missing').checkVisibility()")
     await page.until(f"{shown('missing')}.includes('keep this node')")
     assert "--stale" not in await page.evaluate(shown("missing"))
     assert await page.text("fact-keys") == "unknown"
