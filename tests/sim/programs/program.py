@@ -18,6 +18,7 @@ from minicloud.client import (
     ClientError,
     ErrorResponse,
     ForeignRedirect,
+    NotFound,
     NotKept,
     OutcomeUnknown,
     StoreFull,
@@ -217,6 +218,8 @@ class Program:
         if refusal.problem.status == 401:  # The call has used a revoked token.
             return Unauthorized in refusals
         code = refusal.problem.code
+        if code == "key_not_found":
+            return NotFound in refusals
         return (code == "not_kept" and NotKept in refusals) or (code == "store_full" and self._may_be_full)
 
     @property
