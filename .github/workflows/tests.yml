@@ -26,7 +26,7 @@ jobs:
   stage:
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: 40 # More than the limit of a stage, so that one that hangs leaves its log.
+    timeout-minutes: 60 # More than the limit of a stage, so that one that hangs leaves its log.
     container:
       image: debian:bookworm
       options: --init --privileged # The tests of the guides make namespaces.
