@@ -232,7 +232,8 @@ soon test -e /var/lib/shop/settings.cache
 cloudctl put shop/pool 1O
 soon logs "Going back"
 systemctl kill --signal KILL shop
-soon logs "has passed"
+soon logs "Starting with revision .*, which has passed"
+soon curl -s -o /dev/null http://127.0.0.1:8000/
 echo "The pool is $(curl -s http://127.0.0.1:8000/)."
 systemctl stop shop
 systemctl show --property Result shop
