@@ -1,7 +1,7 @@
 """A node of the release in PYTHONPATH that does only the first step of a large ``forget``, as if it had died right after it.
 
 Run it as a script, with the arguments of ``twist``. A normal node does the other steps within milliseconds, which is too soon
-for a snapshot or a kill. The patched names are those of release 0.10.
+for a snapshot or a kill. The patched names are those of release 0.11.
 """
 
 import runpy
@@ -28,7 +28,7 @@ def hold_back_later_steps() -> None:
 
 def snapshot_only_by_count() -> None:
     """Keep the second part of the recording in the log, however long it takes to write."""
-    from minicloud.node import clean_ups, snapshots
+    from minicloud.node.snapshots import clean_ups, snapshots
 
     replace(clean_ups, "FORGET_S", inf)
     replace(snapshots, "MIN_LOG_BYTES", inf)

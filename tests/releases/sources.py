@@ -20,6 +20,7 @@ RELEASES = {
     "0.8": "058a6689",
     "0.9": "f2ff2e37",
     "0.10": "16a558d9",
+    "0.11": "09bc9e71",
 }
 """The commit of each release."""
 

@@ -16,7 +16,7 @@ from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.services import service_in
 from tests.unit.cli.rollout.simulated_service import simulated_world
 
-each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9", "0.10"])
+each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9", "0.10", "0.11"])
 
 
 def kept_keys(release):
@@ -41,8 +41,20 @@ def test_the_cache_opens_whole(release):
         ("0.9", '{"state":"'),
         ("0.10", ""),
         ("0.10", '{"state":"'),
+        ("0.11", ""),
+        ("0.11", '{"state":"'),
     ],
-    ids=["0.7", "0.8 report", "0.8 record", "0.9 report", "0.9 record", "0.10 report", "0.10 record"],
+    ids=[
+        "0.7",
+        "0.8 report",
+        "0.8 record",
+        "0.9 report",
+        "0.9 record",
+        "0.10 report",
+        "0.10 record",
+        "0.11 report",
+        "0.11 record",
+    ],
 )
 def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, values):
     (kept,) = [item for item in kept_keys(release) if item["value"].startswith(beginning + state)]
@@ -55,7 +67,13 @@ def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, va
 
 
 @pytest.mark.parametrize(
-    ("release", "states"), [("0.8", ["failed", "down"]), ("0.9", ["down", "failed"]), ("0.10", ["down", "failed"])]
+    ("release", "states"),
+    [
+        ("0.8", ["failed", "down"]),
+        ("0.9", ["down", "failed"]),
+        ("0.10", ["down", "failed"]),
+        ("0.11", ["failed", "down"]),
+    ],
 )
 def test_the_records_are_read_whole(release, states):
     keys = kept_keys(release)
