@@ -30,7 +30,7 @@ class RequestSlots:
         """The limit on all streams and waits of one client address together."""
         self.exports = QueuedSlots(MAX_EXPORTS, f"clients read many keys {here}", owner, reactor, EXPORT_PATIENCE_S)
         self.imports = Slots(MAX_IMPORTS, f"imports are in progress {here}", owner)
-        self.large_applies = Slots(MAX_LARGE_APPLIES, "large applies are in progress; try again.", owner)
+        self.large_applies = Slots(MAX_LARGE_APPLIES, "large applies or copies are in progress; try again.", owner)
         self.large_forgets = Slots(MAX_LARGE_FORGETS, "requests forget many keys at the moment; try again.", owner)
         self.watch_streams = Slots(connections * MAX_WATCHER_SHARE, f"clients watch keys {here}", owner, lasting)
         self.lock_waits = Slots(connections * MAX_WAITER_SHARE, f"requests wait for locks {here}", owner, lasting)

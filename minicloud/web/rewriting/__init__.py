@@ -1,6 +1,6 @@
-"""The building blocks of ``POST /undo`` and ``POST /apply``.
+"""The building blocks of ``POST /undo``, ``POST /apply`` and ``POST /copy``.
 
-Both requests are *rewrites*: they bring a set of keys into a wanted state. They share these
+These requests are *rewrites*: they bring a set of keys into a wanted state. They share these
 modules:
 
 - ``options``: the query parameters.

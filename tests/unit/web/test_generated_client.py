@@ -82,7 +82,9 @@ def fields_in(part):
         yield from fields_in(component)
 
 
-@pytest.mark.parametrize("subject", ["/kv", "/txn", "/history", "/undo", "/apply", "/forget", "/locks", "/leases"])
+@pytest.mark.parametrize(
+    "subject", ["/kv", "/txn", "/history", "/undo", "/apply", "/copy", "/forget", "/locks", "/leases"]
+)
 def test_every_field_is_described(subject):
     routes = [route for path, route in description()["paths"].items() if path.startswith(subject)]
     fields = dict(fields_in(routes))

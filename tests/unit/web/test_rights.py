@@ -97,6 +97,12 @@ CASES = {
         RightsCase("write", "/apply?prefix=app/s/&fence=@k:<created>", b'{"values":{"k":"<unique>"}}', JSON),
         RightsCase("read", "/apply?prefix=@&dry_run", b'{"values":{"k":"x"}}', JSON),
     ],
+    "POST /copy": [
+        RightsCase("write", "/copy?source=app/k&target=@copied&mode=overwrite"),
+        RightsCase("write", "/copy?source=@k&target=app/moved&mode=overwrite&move"),
+        RightsCase("read", "/copy?source=@k&target=app/shown&dry_run&move"),
+        RightsCase("read", "/copy?source=app/k&target=@shown&dry_run"),
+    ],
     "GET /history-rules": [RightsCase("admin", "/history-rules")],
     "PUT /history-rules": [RightsCase("admin", "/history-rules?prefix=app/")],
     "DELETE /history-rules": [RightsCase("admin", "/history-rules?prefix=app/")],
@@ -505,3 +511,12 @@ def test_a_rewrite_needs_the_right_to_write_each_key_even_if_its_route_has_not_c
     authorize(store, request, Rewrite((writable,)))
     with pytest.raises(Problem, check=lambda problem: problem.extra["right"] == "write"):
         authorize(store, request, Rewrite((writable, only_readable)))
+
+
+def test_a_copy_needs_only_the_right_to_read_its_source(stage):
+    def copy(source):
+        return stage.world.ask("POST", f"/copy?source={source}&target=app/from/{source}", stage.mixed)
+
+    assert copy("shared/").json["written"] == 1
+    for hidden in ("zoo/", "zoo/k", "zoo/missing"):
+        assert copy(hidden).json["right"] == "read"

@@ -1,0 +1,33 @@
+"""Checks the two names of a copy, a move or a comparison. A name that ends with ``/`` is a folder."""
+
+from __future__ import annotations
+
+
+def mixed_pair_problem(first: str, second: str) -> str | None:
+    """If only one of the names is a folder, return a message with the names that were probably meant."""
+    if first.endswith("/") == second.endswith("/"):
+        return None
+    if first.endswith("/"):
+        meant = f"{first!r} and {second + '/'!r}"
+    else:
+        meant = f"the keys {first!r} and {name_in(second, first)!r}, or the folders {first + '/'!r} and {second!r}"
+    return f"Give two keys, or two folders that end with /. Did you mean {meant}?"
+
+
+def overlap_problem(source: str, target: str) -> str | None:
+    """Return a message if the names are equal, or if one folder is inside the other."""
+    if source == target:
+        return f"The source and the target are both {source!r}. Give the new name as the target."
+    outer, inner = sorted((source, target), key=len)
+    if not (outer.endswith("/") and inner.startswith(outer)):
+        return None
+    beside = f"{outer.removesuffix('/')}-{inner.removeprefix(outer)}"
+    return (
+        f"The folder {inner!r} is inside {outer!r}. "
+        f"Choose a target outside of {outer!r}, such as {beside!r}. From there, you can move the keys to {target!r}."
+    )
+
+
+def name_in(folder: str, key: str) -> str:
+    """Return the name that a key would have in another folder: ``b/port`` for ``b/`` and ``a/port``."""
+    return folder + key.rpartition("/")[2]

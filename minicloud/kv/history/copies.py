@@ -1,0 +1,214 @@
+"""Plans the edits that copy or move a key or a folder. Nothing here changes the store.
+
+A *folder* is a prefix that ends with ``/``. The search pauses regularly, so it reads a folder from
+a frozen view, which shows all keys at the plan's revision.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Literal, TypeAlias
+
+from attrs import frozen
+
+from minicloud.kv.commands import Guard
+from minicloud.kv.history.plans import STEP_KEYS, EditPlan, Obstructed
+from minicloud.kv.history.reads import Steps
+from minicloud.kv.keys import MAX_KEY_BYTES
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record, extras_of, is_permanent
+from minicloud.kv.rewrites import holder_conflict
+from minicloud.kv.store import Store
+from minicloud.kv.views import FrozenView
+
+STEP_BYTES = 1024 * 1024
+"""How many bytes of values one step of the search compares and hashes. That takes about 2 ms."""
+
+Mode: TypeAlias = Literal["only_new", "overwrite", "exact"]
+
+
+@frozen
+class Copy:
+    """What to copy or move. The names are two different keys, or two folders that do not overlap."""
+
+    source: str
+    target: str
+    mode: Mode | None
+    """What happens to a target key with another value. None refuses the whole copy."""
+    is_move: bool
+
+    @property
+    def is_of_folder(self) -> bool:
+        """Whether the names are folders."""
+        return self.source.endswith("/")
+
+    @property
+    def folders_to_read(self) -> list[str]:
+        """The folders that the search reads in full."""
+        if not self.is_of_folder:
+            return []
+        return [self.source, self.target] if self.mode == "exact" else [self.source]
+
+    def target_of(self, key: str) -> str:
+        """Return the new name of a source key."""
+        return self.target + key.removeprefix(self.source)
+
+
+class NoSource(Exception):
+    """The source key is missing, or the source folder has nothing to copy."""
+
+
+class TooLarge(Exception):
+    """The edits do not fit into one revision."""
+
+
+class NameTooLong(Exception):
+    """The new name of this source key would exceed MAX_KEY_BYTES."""
+
+    def __init__(self, key: str) -> None:
+        super().__init__(key)
+        self.key = key
+
+
+class TargetDiffers(Exception):
+    """A target key has another value or other flags, and no mode says what to do about that."""
+
+    def __init__(self, key: str, revision: int, *, only_in_flags: bool) -> None:
+        super().__init__(key)
+        self.key = key
+        self.revision = revision
+        self.only_in_flags = only_in_flags
+
+
+def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
+    """Plan a copy or a move. Raises the exceptions of this module, and Obstructed."""
+    plan = EditPlan(store.revision)
+    folders = yield from _read_folders(store, copy)
+    plan.skipped = [key for folder in folders.values() for key in folder.in_use]
+    sources = folders[copy.source].permanent if copy.is_of_folder else _read_key(store, copy.source)
+    if all(_is_folder_marker(key, record) for key, record in sources.items()):
+        raise NoSource
+    yield from _copy_keys(store, copy, sources, plan)
+
+    # A Rewrite has only one guard. That is why a move cannot be exact.
+    if copy.is_of_folder and copy.is_move:
+        plan.guard = Guard(copy.source, plan.revision, len(sources))
+    elif copy.is_of_folder and copy.mode == "exact":
+        targets = folders[copy.target].permanent
+        yield from _delete_other_keys(copy, sources, targets, plan)
+        plan.guard = Guard(copy.target, plan.revision, len(targets))
+    return plan
+
+
+def keys_in_use(store: Store, copy: Copy) -> Steps[list[str]]:
+    """Return the locks and the expiring keys in the folders that a copy reads."""
+    folders = yield from _read_folders(store, copy)
+    return [key for folder in folders.values() for key in folder.in_use]
+
+
+@frozen
+class _Folder:
+    """The keys of a folder at one revision, in order."""
+
+    permanent: dict[str, Record]
+    in_use: list[str]
+    """The locks and the expiring keys."""
+
+
+def _read_folders(store: Store, copy: Copy) -> Steps[dict[str, _Folder]]:
+    # Freeze all folders before the first pause, so that they show the same revision.
+    views = {name: store.freeze_range(KeyRange(name)) for name in copy.folders_to_read}
+    folders = {}
+    for name, view in views.items():
+        folders[name] = yield from _read_folder(name, view)
+    return folders
+
+
+def _read_folder(name: str, view: FrozenView) -> Steps[_Folder]:
+    folder = _Folder(permanent={}, in_use=[])
+    step_keys = 0
+    while records := view.next_records():
+        for key, record in records.items():
+            if not key.startswith(name):
+                continue  # A view has whole blocks, which can include the folder's neighbours.
+            if is_permanent(record):
+                folder.permanent[key] = record
+            else:
+                folder.in_use.append(key)
+        step_keys += len(records)
+        if step_keys >= STEP_KEYS:
+            step_keys = 0
+            yield
+    return folder
+
+
+def _read_key(store: Store, key: str) -> dict[str, Record]:
+    record = store.get(key)
+    if record is None:
+        raise NoSource
+    if (conflict := holder_conflict(store, key, record)) is not None:
+        raise Obstructed(conflict)
+    return {key: record}
+
+
+def _is_folder_marker(key: str, record: Record) -> bool:
+    """Return whether a key only stands for a folder, as those that Consul's tools create."""
+    return key.endswith("/") and not record.value
+
+
+def _copy_keys(store: Store, copy: Copy, sources: Mapping[str, Record], plan: EditPlan) -> Steps[None]:
+    step_bytes = 0
+    for count, (key, record) in enumerate(sources.items(), start=1):
+        _copy_key(store, copy, key, record, plan)
+        if not plan.is_one_step:
+            raise TooLarge
+        step_bytes += len(record.value)
+        if count % STEP_KEYS == 0 or step_bytes >= STEP_BYTES:
+            step_bytes = 0
+            yield
+
+
+def _copy_key(store: Store, copy: Copy, key: str, record: Record, plan: EditPlan) -> None:
+    target = copy.target_of(key)
+    if len(target.encode("utf-8")) > MAX_KEY_BYTES:
+        raise NameTooLong(key)
+    existing = store.get(target)
+    if existing is not None and copy.mode == "only_new":
+        if not is_permanent(existing):
+            plan.skipped.append(target)
+        return
+    if (conflict := holder_conflict(store, target, existing)) is not None:
+        raise Obstructed(conflict)
+
+    flags = extras_of(record).flags
+    plan.depend_on(key, record.revision)
+    if existing is not None:
+        plan.depend_on(target, existing.revision)
+        has_same_value = existing.value == record.value
+        if copy.mode is None and not (has_same_value and extras_of(existing).flags == flags):
+            raise TargetDiffers(target, existing.revision, only_in_flags=has_same_value)
+
+    if copy.is_move:
+        # Write even an equal target, so that the store checks that the target still exists.
+        # Otherwise, two opposite moves would consist only of deletes, and would erase both keys.
+        plan.add_edit(target, existing, record.value, flags)
+        plan.add_edit(key, record, value=None, flags=0)
+    elif copy.mode == "exact" and existing is not None and existing.revision > plan.revision:
+        # The target was written during the search. If it is new, and is deleted again before the
+        # copy, the guard notices nothing. So this key needs an edit, even if it is equal.
+        plan.add_edit(target, existing, record.value, flags)
+    else:
+        plan.want(target, existing, record.value, flags)
+
+
+def _delete_other_keys(
+    copy: Copy, sources: Mapping[str, Record], targets: Mapping[str, Record], plan: EditPlan
+) -> Steps[None]:
+    for count, (key, record) in enumerate(targets.items(), start=1):
+        if copy.source + key.removeprefix(copy.target) not in sources:
+            plan.depend_on(key, record.revision)
+            plan.add_edit(key, record, value=None, flags=0)
+            if not plan.is_one_step:
+                raise TooLarge
+        if count % STEP_KEYS == 0:
+            yield

@@ -1,0 +1,175 @@
+"""``POST /copy``: copies or moves a key or a folder, in one revision.
+
+``rewriting.rewriter`` describes the phases of the request, and ``kv.history.copies`` plans its edits.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TypeVar
+
+from attrs import frozen
+
+from minicloud.common.folder_names import mixed_pair_problem, name_in, overlap_problem
+from minicloud.common.limits import MAX_APPLY_KEYS
+from minicloud.http.messages import Response
+from minicloud.http.problems import Code, Problem
+from minicloud.kv.commands import MAX_EDIT_BYTES, MAX_EDITS
+from minicloud.kv.history import copies
+from minicloud.kv.history.plans import EditPlan, Obstructed
+from minicloud.kv.history.reads import Steps
+from minicloud.kv.keys import MAX_KEY_BYTES
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.store import Store
+from minicloud.kv.tokens import Token
+from minicloud.web.attributions import NOTE
+from minicloud.web.idempotency import IDEMPOTENCY_KEY
+from minicloud.web.moments import run_search
+from minicloud.web.options import FLAG, KEY, one_of, option
+from minicloud.web.problems import rejected
+from minicloud.web.proposing import on_leader
+from minicloud.web.request import KvRequest
+from minicloud.web.rewriting.documents import ChangesDocument
+from minicloud.web.rewriting.options import RewriteOptions, begin_rewrite
+from minicloud.web.rewriting.rewriter import Rewriter
+from minicloud.web.rights import check_read
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
+
+_Result = TypeVar("_Result")
+
+
+@frozen
+class CopyOptions(RewriteOptions):
+    """The options of POST /copy."""
+
+    source: str = option(KEY, "The key to copy, or a folder that ends with `/`.")
+    target: str = option(KEY, "The new name of the key or the folder.")
+    move: bool = option(FLAG, "Delete the source in the same revision.", default=False)
+    mode: copies.Mode | None = option(
+        one_of(only_new="only_new", overwrite="overwrite", exact="exact"),
+        "What happens if a target key has another value. By default, nothing is written. `only_new` leaves such "
+        "keys alone, `overwrite` replaces them, and `exact` also deletes the target folder's other keys.",
+        None,
+    )
+
+    def __attrs_post_init__(self) -> None:
+        super().__attrs_post_init__()
+        if problem := mixed_pair_problem(self.source, self.target) or overlap_problem(self.source, self.target):
+            raise Code.BAD_PARAMETER(problem)
+        if self.move and self.mode not in (None, "overwrite"):
+            raise Code.BAD_PARAMETER(f"move cannot be combined with mode={self.mode}; its only mode is overwrite")
+
+    @property
+    def wanted(self) -> copies.Copy:
+        """What the client wants to copy or move."""
+        return copies.Copy(self.source, self.target, self.mode, is_move=self.move)
+
+
+def _check_rights(token: Token, request: KvRequest[CopyOptions]) -> None:
+    options = request.options
+    is_prefix = options.wanted.is_of_folder
+    if options.move:
+        options.check_right(token, options.source, is_prefix)
+    else:
+        check_read(token, options.source, is_prefix)
+    options.check_right(token, options.target, is_prefix)
+
+
+@route(
+    "POST",
+    "/copy",
+    Access.WRITER,
+    options=CopyOptions,
+    headers=(IDEMPOTENCY_KEY, NOTE),
+    returns=ChangesDocument,
+    otherwise=(Code.KEY_NOT_FOUND, Code.STORE_FULL),
+    begin=begin_rewrite,
+    rights=_check_rights,
+)
+@on_leader
+async def copy(site: Site, request: KvRequest[CopyOptions]) -> Response:
+    """Copy or move a key, or the permanent keys of a folder, in one revision."""
+    return await _Copy(site, request).respond()
+
+
+class _Copy(Rewriter[CopyOptions]):
+    """Serves one copy or move."""
+
+    async def make_plan(self) -> EditPlan:
+        """Return the edits of the copy or the move. Raises Problem."""
+        return await self._run(_search(self.site.node.store, self.options.wanted))
+
+    def default_note(self, plan: EditPlan) -> str:
+        """Return a note without names: a token that may read only one of the keys sees it, too."""
+        return "move" if self.options.move else "copy"
+
+    def describe(self, plan: EditPlan, document: ChangesDocument) -> None:
+        """Name the locks and the expiring keys, which stay where they are."""
+        document.skipped = plan.skipped[:MAX_EDITS]
+
+    async def describe_finished_retry(self, document: ChangesDocument) -> None:
+        """Look for the skipped keys again, because the store remembers only the counts."""
+        with suppress(Problem):  # The copy has succeeded, even if the search fails now.
+            in_use = await self._run(copies.keys_in_use(self.site.node.store, self.options.wanted))
+            document.skipped = in_use[:MAX_EDITS]
+
+    async def _run(self, search: Steps[_Result]) -> _Result:
+        return await run_search(self.site, self.request, search, self.site.slots.large_applies)
+
+
+def _search(store: Store, wanted: copies.Copy) -> Steps[EditPlan]:
+    """Plan the edits, and turn each refusal into a Problem."""
+    if any(store.count(KeyRange(folder)) > MAX_APPLY_KEYS for folder in wanted.folders_to_read):
+        raise _too_many(f"A folder of more than {MAX_APPLY_KEYS} keys is too large for one request", MAX_APPLY_KEYS)
+    if not wanted.is_of_folder and store.get(wanted.source) is not None and _is_only_folder(store, wanted.target):
+        raise _target_is_folder(wanted)
+    try:
+        return (yield from copies.plan_copy(store, wanted))
+    except copies.NoSource:
+        raise _no_source(store, wanted) from None
+    except copies.TargetDiffers as refusal:
+        raise _target_differs(wanted, refusal) from None
+    except Obstructed as refusal:
+        raise rejected(refusal.conflict) from None
+    except copies.NameTooLong as refusal:
+        detail = f"The new name of {refusal.key!r} would have more than {MAX_KEY_BYTES} bytes; nothing was changed."
+        raise Code.BAD_PARAMETER(detail) from None
+    except copies.TooLarge:
+        keys = f"move takes at most {MAX_EDITS // 2}" if wanted.is_move else f"copy changes at most {MAX_EDITS}"
+        raise _too_many(f"One {keys} keys or {MAX_EDIT_BYTES // 2**20} MiB", MAX_EDITS) from None
+
+
+def _is_only_folder(store: Store, name: str) -> bool:
+    """Return whether no key has this name, but a folder has."""
+    return store.get(name) is None and store.count(KeyRange(name + "/")) > 0
+
+
+def _target_is_folder(wanted: copies.Copy) -> Problem:
+    detail = f"The target {wanted.target!r} is the name of a folder. Give the key's whole new name"
+    meant = name_in(wanted.target + "/", wanted.source)
+    return Code.BAD_PARAMETER(f"{detail}." if meant == wanted.source else f"{detail}, such as {meant!r}.")
+
+
+def _no_source(store: Store, wanted: copies.Copy) -> Problem:
+    source = wanted.source
+    if not wanted.is_of_folder:
+        detail = f"The key {source!r} does not exist; nothing was changed."
+        if _is_only_folder(store, source):
+            detail += f" For the folder, add the final slash: {source + '/'!r} and {wanted.target + '/'!r}."
+    elif store.count(KeyRange(source)):
+        detail = f"The folder {source!r} has only locks, expiring keys or empty folders; nothing was changed."
+    else:
+        detail = f"The folder {source!r} has no keys; nothing was changed."
+    return Code.KEY_NOT_FOUND(detail)
+
+
+def _target_differs(wanted: copies.Copy, refusal: copies.TargetDiffers) -> Problem:
+    difference = "other flags" if refusal.only_in_flags else "another value"
+    detail = f"The key {refusal.key!r} already exists with {difference}; nothing was changed."
+    modes = ["overwrite"] if wanted.is_move else ["only_new", "overwrite", "exact"]
+    return Code.CONFLICT(detail, key=refusal.key, current_revision=refusal.revision, reason="differs", modes=modes)
+
+
+def _too_many(what: str, limit: int) -> Problem:
+    return Code.TOO_MANY(f"{what}; nothing was changed. Take one subfolder at a time.", limit=limit)

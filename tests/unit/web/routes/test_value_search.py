@@ -1,0 +1,44 @@
+"""The flag ``in_values`` of a listing."""
+
+import pytest
+
+from minicloud.kv.commands import Put
+from minicloud.web.routes import listing
+
+pytestmark = pytest.mark.own_cluster
+
+
+def pages(world, query):
+    cursor = ""
+    while cursor is not None:
+        page = world.ask("GET", f"/kv?in_values&cursor={cursor}&{query}").json
+        yield page
+        cursor = page["next_cursor"]
+
+
+def found(world, query):
+    return [item["key"] for page in pages(world, query) for item in page["items"]]
+
+
+def test_names_and_whole_values_are_searched(world):
+    values = {"binary": b"\xff\xc3db-old\xfe", "db-old": b"", "long": b"x" * 9000 + b"DB-OLD", "text": "Größe".encode()}
+    world.apply(*(Put(key, value) for key, value in values.items()))
+    assert found(world, "contains=db-old") == ["binary", "db-old"]
+    assert found(world, "contains=Db-old&ignore_case&keys_only") == ["binary", "db-old", "long"]
+    assert found(world, "contains=GR%C3%96SSE&ignore_case") == ["text"]
+    assert found(world, "contains=db.old") == []
+    assert found(world, "contains=%EF%BF%BD") == []  # An invalid byte is no replacement character.
+    before = world.revision()
+    world.put("long", b"db-new")
+    assert found(world, f"contains=OLD&at={before}") == ["long"]
+
+    assert world.ask("GET", "/kv?in_values").problem == "bad_parameter"
+    assert world.ask("GET", "/kv?in_values&contains=a", {"Accept": "application/x-ndjson"}).problem == "bad_parameter"
+
+
+def test_a_page_searches_a_bounded_number_of_bytes_and_no_key_is_missed(world, monkeypatch):
+    monkeypatch.setattr(listing, "MAX_SEARCHED_BYTES", 6)
+    world.apply(*(Put(str(key), value) for key, value in enumerate(b"hit hit --- --- hit --- --- hit hit".split())))
+    assert [page["searched"] for page in pages(world, "contains=hit&keys_only")] == [2, 2, 2, 2, 1]
+    for limit in (1, 100):
+        assert found(world, f"contains=hit&limit={limit}") == ["0", "1", "4", "7", "8"]
