@@ -1,6 +1,7 @@
 """Each command for keys, through the leader and through a follower. Real nodes."""
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -227,7 +228,7 @@ def test_only_one_program_runs_under_a_lock(cluster: CloudctlCluster, server: st
         assert first.line() == "runs"
         cloudctl("lock", "test/lock", "--wait", "0s", *program("print('never')"), status=4)
         with RunningCommand(cluster, server, "lock", "test/lock", *program("print('next'); sys.exit(7)")) as second:
-            assert second.line() == "Waiting for test/lock: another client holds it."
+            assert re.fullmatch(r"Waiting for test/lock: '.+ \d+' holds it\.", second.line())
             assert first.end(signal.SIGTERM) == 130
             assert (second.line(), second.wait()) == ("next", 7)
 

@@ -224,6 +224,14 @@ def test_usage_errors_exit_with_2_and_show_the_usage(cloudctl: Cloudctl, argumen
         (("list", "--prefix=shop/"), "'cloudctl list PREFIX'."),
         (("watch", "--prefix", "shop/"), "'cloudctl watch PREFIX'."),
         (("export", "--prefix", "shop/"), "'cloudctl export PREFIX'."),
+        (("cp",), "Did you mean 'copy'?"),
+        (("promote",), "Did you mean 'copy'?"),
+        (("mv",), "Did you mean 'move'?"),
+        (("rename",), "Did you mean 'move'?"),
+        (("grep",), "Did you mean 'find'?"),
+        (("search",), "Did you mean 'find'?"),
+        (("compare",), "Did you mean 'diff'?"),
+        (("tree",), "Did you mean 'list'?"),
         (("incr", "k"), "Did you mean 'add'?"),
         (("put", "k", "v", "--if-revision", "abc"), "expected a whole number, not 'abc'"),
     ],
@@ -231,6 +239,17 @@ def test_usage_errors_exit_with_2_and_show_the_usage(cloudctl: Cloudctl, argumen
 def test_commands_of_other_stores_get_a_hint(cloudctl: Cloudctl, arguments: tuple[str, ...], text: str) -> None:
     done = cloudctl(*arguments)
     assert (done.status, done.err.rstrip().endswith(text)) == (2, True)
+
+
+@pytest.mark.parametrize(("typo", "meant"), [("lsit", "list"), ("jion", "join"), ("remvoe", "remove")])
+def test_a_misspelt_command_gets_a_hint(cloudctl: Cloudctl, typo: str, meant: str) -> None:
+    assert f"No such command '{typo}'. Did you mean '{meant}'" in cloudctl(typo).err
+
+
+@pytest.mark.parametrize("guess", ["login", "revoke", "renme", "mvoe", "moved"])
+def test_no_other_guess_leads_to_a_change_of_members(cloudctl: Cloudctl, guess: str) -> None:
+    done = cloudctl(guess)
+    assert (done.status, re.findall("join|remove", done.err)) == (2, [])
 
 
 def test_a_value_that_looks_like_an_option_gets_a_hint(network: Network, cloudctl: Cloudctl) -> None:

@@ -53,6 +53,26 @@ def test_put_reads_the_value_from_stdin(network: Network, cloudctl: Cloudctl, mo
     assert network.seen[0].body == b"piped\n"
 
 
+@pytest.mark.parametrize(
+    ("value", "warning"),
+    [
+        ("-", "Warning: stdin was empty, so foo now has an empty value.\n"),
+        ("@motd.txt", "Warning: motd.txt was empty, so foo now has an empty value.\n"),
+        ("", ""),
+    ],
+    ids=["stdin", "file", "argument"],
+)
+def test_put_says_when_it_has_stored_an_empty_input(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, value: str, warning: str
+) -> None:
+    network.serve(SERVER, CREATED)
+    monkeypatch.setattr("sys.stdin", Stdin(b""))
+    monkeypatch.chdir(tmp_path)
+    Path("motd.txt").touch()
+    done = cloudctl("put", "foo", value)
+    assert (done.status, done.out, done.err) == (0, b"foo: created, revision 12\n", warning)
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="needs a file that can be opened, but not read")
 def test_put_reports_a_file_that_fails_while_it_is_read(cloudctl: Cloudctl) -> None:
     done = cloudctl("put", "foo", "@/proc/self/mem")
