@@ -19,6 +19,7 @@ module protects the requests that have no such key:
 from __future__ import annotations
 
 import re
+from math import inf
 
 from minicloud.http.messages import Request
 from minicloud.http.problems import Code
@@ -39,6 +40,11 @@ SENT_AFTER = Header(
     (),
 )
 _REVISION = re.compile(rb"[0-9]{1,19}")
+
+
+def outdated_before(node: Node, now: float) -> float:
+    """Return a cut-off time: a connection that has been silent since before it must be closed."""
+    return now - SILENT_S if node.has_lost_leader else -inf
 
 
 def check_no_restore_since(node: Node, request: Request) -> None:
