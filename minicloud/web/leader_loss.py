@@ -31,8 +31,9 @@ def explain_no_leader(node: Node, problem: Problem) -> Problem:
     """Return a ``no_leader`` problem with its likely cause. It keeps any count of the keys that were written."""
     if node.status().state == "Removed":
         return Code.REMOVED("This node was removed from its cluster; ask a member.", **problem.extra)
-    if node.has_lost_leader:
-        return problem.amended(problem.detail.replace(NO_LEADER_YET, _LOST))
+    # Any other text says more than ours would, such as how far an undo has come.
+    if node.has_lost_leader and problem.detail == NO_LEADER_YET:
+        return problem.amended(_LOST)
     return problem
 
 
