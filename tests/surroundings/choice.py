@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from attrs import evolve, frozen
 
 from tests.shipped.guides.session import RUN
@@ -49,26 +47,16 @@ EXEMPT = (
 )
 
 
-@frozen
-class Endless:
-    """How to run a program whose guide shows no output, or one that depends on the surroundings."""
-
-    prints: str
-    before: str = ""
-    """Commands that give it work."""
-
-
 ENDLESS = {
-    'kv.mirror("flags/")': Endless(prints="dark mode: off\n"),
-    'kv.lock("report/leader"': Endless(prints="report 1\nreport 2\n"),
-    'kv.watch("queue/"': Endless(
-        prints="working on resize cat.jpg\n", before='cloudctl put queue/cat "resize cat.jpg"\n'
-    ),
-    "cloudctl status --watch": Endless(prints="…\nVerdict: …\n"),
+    'kv.mirror("flags/")': "dark mode: off\n",
+    'kv.lock("report/leader"': "report 1\nreport 2\n",
+    "cloudctl status --watch": "…\nVerdict: …\n",
 }
-"""By a text in the program."""
+"""The first output of each endless program, by a text in that program. Its guide shows no output, or
+one that depends on the surroundings.
+"""
 
-UNFINISHED_PREFIXES = ("report/", "queue/")
+UNFINISHED_PREFIXES = ("report/",)
 """The keys of those programs. They depend on the moment at which a program is stopped."""
 
 
@@ -84,7 +72,7 @@ def is_exempt(example: Example, surroundings: str = "") -> bool:
 
 def examples_of(guide: str) -> list[Example]:
     """Return the examples to run, with the files to save for them and the commands that prepare them."""
-    return [step for example in document.examples(guide) if _is_chosen(example) for step in _steps(example)]
+    return [_with_output(example) for example in document.examples(guide) if _is_chosen(example)]
 
 
 def _is_chosen(example: Example) -> bool:
@@ -96,15 +84,12 @@ def _is_chosen(example: Example) -> bool:
     return is_file or is_preparation
 
 
-def _steps(example: Example) -> Iterator[Example]:
+def _with_output(example: Example) -> Example:
     block = example.block
-    endless = next((each for text, each in ENDLESS.items() if text in block.text), None)
-    if endless is None:
-        yield example
-        return
-    if endless.before:
-        yield evolve(example, block=Block("sh", "", endless.before, block.line), output=None)
-    yield evolve(example, block=evolve(block, mark="endless"), output=Block("text", "", endless.prints, block.line))
+    for text, output in ENDLESS.items():
+        if text in block.text:
+            return evolve(example, block=evolve(block, mark="endless"), output=Block("text", "", output, block.line))
+    return example
 
 
 GUIDES = [

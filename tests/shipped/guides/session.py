@@ -65,7 +65,6 @@ ELSEWHERE = {
     "private-ca": "tests/shipped/guides/test_python_programs.py",
     "fixture": "tests/cluster/test_pytest_plugin.py",
     "cron-job": "tests/shipped/guides/test_python_programs.py",
-    "work-queue": "tests/shipped/guides/test_python_programs.py",
     "consul-variables": "tests/tools/store.py",
     "consul-kv": "tests/tools/test_consul_command.py",
     "consul-lock": "tests/tools/test_consul_command.py",

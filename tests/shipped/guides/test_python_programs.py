@@ -237,37 +237,6 @@ def test_another_process_continues_the_job_if_the_first_one_dies(cluster: Cloudc
 
 
 @pytest.mark.thorough
-def test_a_job_that_changes_while_a_worker_is_busy_is_done_again(cluster: CloudctlCluster, kv: Client) -> None:
-    done: list[str] = []
-
-    def work(_: str, job: str, **options: bool) -> None:
-        done.append(job)
-        if len(done) == 2:
-            raise KeyboardInterrupt
-        kv["queue/cat"] = b"large"
-        kv["queue/dog"] = b"dog"
-
-    kv["queue/cat"] = b"small"
-    with pytest.raises(KeyboardInterrupt):
-        exec(cluster.with_ports(PROGRAMS["work-queue"]), {"print": work})
-    assert done == ["small", "large"]
-
-
-@pytest.mark.thorough
-def test_each_job_of_the_queue_is_done_once_even_if_a_worker_has_died(cluster: CloudctlCluster, kv: Client) -> None:
-    kv.put("queue/old/claim", b"", ttl=1)  # by a worker that died
-    kv["queue/old"] = b"old"
-    with running(cluster, "work-queue", 3) as printed:
-        for number in range(20):
-            kv[f"queue/{number}"] = str(number).encode()
-        done = {line.removeprefix("working on ") for line in lines(printed, 21)}
-        assert done == {"old", *map(str, range(20))}
-        events = kv.watch("queue/", initial=True)
-        while any(key.startswith("queue/") for key in kv):
-            next(events)
-
-
-@pytest.mark.thorough
 def test_the_program_for_a_private_ca_writes_over_https(tmp_path: Path) -> None:
     def count() -> tuple[int] | None:
         with suppress(Unavailable), Client(f"https://localhost:{port}", ca_file=authority.file) as kv:
