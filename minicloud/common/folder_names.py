@@ -1,6 +1,26 @@
-"""Checks the two names of a copy, a move or a comparison. A name that ends with ``/`` is a folder."""
+"""The two names of a copy, a move or a comparison. A name that ends with ``/`` is a folder."""
 
 from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class NamePair(NamedTuple):
+    """Two keys, or two folders."""
+
+    first: str
+    second: str
+
+    @property
+    def are_folders(self) -> bool:
+        """Whether the names are folders."""
+        return self.first.endswith("/")
+
+    def counterpart(self, key: str) -> str:
+        """Return a key's name on the other side. For ``a/`` and ``b/``, that of ``b/port`` is ``a/port``."""
+        if key == self.first or (self.are_folders and key.startswith(self.first)):
+            return self.second + key.removeprefix(self.first)
+        return self.first + key.removeprefix(self.second)
 
 
 def mixed_pair_problem(first: str, second: str) -> str | None:

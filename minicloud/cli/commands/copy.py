@@ -1,0 +1,171 @@
+"""``copy`` and ``move``: give a key or a folder a second name, or a new one."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
+
+import click
+
+from minicloud.cli import exits
+from minicloud.cli.completion import suggest_keys
+from minicloud.cli.display import output
+from minicloud.cli.display.masks import wants_masks
+from minicloud.cli.display.suggestions import suggested_command
+from minicloud.cli.group import cli
+from minicloud.cli.history_rules import warn_of_lost_values
+from minicloud.cli.invocation import Invocation, with_invocation
+from minicloud.cli.options import check_key, check_option, display_options, fence_option, note_option, yes_option
+from minicloud.cli.reactor_thread import wait
+from minicloud.cli.review import Review
+from minicloud.common.folder_names import NamePair
+from minicloud.common.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client import RewriteResult
+
+_Command = TypeVar("_Command", bound=Callable[..., Any])
+
+
+def _common_parameters(command: _Command) -> _Command:
+    """Add the arguments and the options that ``copy`` and ``move`` share."""
+    parameters = (
+        click.argument("source", callback=check_key, shell_complete=suggest_keys),
+        click.argument("target", callback=check_key, shell_complete=suggest_keys),
+        check_option,
+        yes_option,
+        display_options,
+        note_option,
+        fence_option,
+    )
+    for parameter in reversed(parameters):
+        command = parameter(command)
+    return command
+
+
+_overwrite_option = click.option("--overwrite", is_flag=True, help="Replace the target keys that have other values.")
+
+
+@cli.command(short_help="Copy a key or a folder, or promote settings.")
+@click.option("--only-new", is_flag=True, help="Copy only the keys that the target lacks.")
+@_overwrite_option
+@click.option("--exact", is_flag=True, help="Like --overwrite, and delete the target folder's other keys.")
+@_common_parameters
+@with_invocation
+def copy(ctl: Invocation, only_new: bool, overwrite: bool, exact: bool, **common: Any) -> int:
+    """Copy the key SOURCE to the key TARGET, or a folder to a folder, in one revision. A folder ends with /.
+
+    It shows the changes and asks. If a target key has another value, nothing is written, and the exit status is 4, unless
+    you give --only-new, --overwrite or --exact. Keys that expire, and locks, are left alone.
+
+    \b
+    cloudctl copy shop/ staging/
+    cloudctl copy staging/ shop/ --only-new
+    cloudctl copy staging/workers shop/workers --overwrite
+    """
+    flags: dict[Literal["only_new", "overwrite", "exact"], bool] = {
+        "only_new": only_new,
+        "overwrite": overwrite,
+        "exact": exact,
+    }
+    modes = [mode for mode, is_given in flags.items() if is_given]
+    if len(modes) > 1:
+        raise click.UsageError("give only one of --only-new, --overwrite and --exact")
+    method = partial(ctl.client.copy, mode=modes[0] if modes else None)
+    return _copy_or_move(ctl, method, is_move=False, **common)
+
+
+@cli.command(short_help="Rename a key or a folder.")
+@_overwrite_option
+@_common_parameters
+@with_invocation
+def move(ctl: Invocation, overwrite: bool, **common: Any) -> int:
+    """Rename the key or the folder SOURCE to TARGET, in one revision. A folder ends with /.
+
+    It shows the changes and asks. If a target key has another value, nothing is written, and the exit status is 4, unless
+    you give --overwrite. Keys that expire, and locks, stay where they are. The history stays under the old name.
+
+    If programs read the old name, do not move it. Copy it, deploy the programs with the new name, and then delete the old one.
+
+    \b
+    cloudctl move staging/ test/
+    cloudctl move shop/db/hots shop/db/host
+    """
+    method = partial(ctl.client.move, mode="overwrite" if overwrite else None)
+    return _copy_or_move(ctl, method, is_move=True, **common)
+
+
+def _copy_or_move(
+    ctl: Invocation,
+    method: Callable[..., Awaitable[RewriteResult]],
+    *,
+    is_move: bool,
+    source: str,
+    target: str,
+    check: bool,
+    yes: bool,
+    full: bool,
+    hide_values: bool,
+    show_secrets: bool,
+    hide_secrets: bool,
+    note: str,
+    fence: str | None,
+) -> int:
+    from minicloud.client import ErrorResponse
+
+    names = NamePair(source, target)
+    review = Review(
+        ctl,
+        partial(method, source, target, fence=fence, note=note),
+        lambda key, _plan: wait(ctl.client.get(names.counterpart(key))).value,
+        hide_values=hide_values,
+        masks_wanted=wants_masks(show_secrets=show_secrets, hide_secrets=hide_secrets),
+        full=full,
+        names=names,
+        writes_equal_keys=is_move,
+    )
+    try:
+        planned = review.plan()
+        if check:
+            review.preview(planned)
+            return exits.CONFLICT if planned else exits.OK
+        warn_of_lost_values(ctl, planned)
+        done = review.carry_out(planned, yes=yes)
+    except ErrorResponse as error:
+        problem = error.problem
+        if problem.code == "bad_parameter":
+            raise click.UsageError(printable(problem.detail)) from None
+        if problem.code == "key_not_found":
+            # The usual message is only "Key not found", without the name and the missing slash.
+            output.write_message(f"cloudctl: {printable(problem.detail)}")
+            return exits.NOT_FOUND
+        if problem.document.get("reason") == "differs":
+            error.add_note(_hint_at_modes(names, is_move=is_move))
+        raise
+    if done is None:
+        return exits.ERROR
+    if is_move:
+        _write_undo_command(ctl, done.revision)
+    return exits.OK
+
+
+def _hint_at_modes(names: NamePair, *, is_move: bool) -> str:
+    source, target = (shlex.quote(printable(name)) for name in names)
+    modes = "add --overwrite to replace the target's values"
+    if not is_move and names.are_folders:
+        modes += ", or --only-new to copy only the keys that it lacks"
+    compare = suggested_command(f"diff {target} {source}")
+    return f"{modes}. To see what differs, run '{compare}'"
+
+
+def _write_undo_command(ctl: Invocation, revision: int) -> None:
+    """Say how to take a move back, if that is possible. ``undo NEW_NAME`` would only delete the new key."""
+    from minicloud.client import ClientError
+
+    with suppress(ClientError):
+        if wait(ctl.client.undo(revision=revision, dry_run=True)):
+            command = suggested_command(f"undo --revision {revision}")
+            output.write_message(f"To take this back: {command}")

@@ -1,0 +1,135 @@
+"""``find``, ``diff``, ``copy`` and ``move``, with the real routes on a simulated cluster."""
+
+import json
+import re
+
+import pytest
+
+from minicloud.cli.display.excerpts import excerpt
+from minicloud.kv.commands import Edit, Rewrite
+from tests.unit.cli.real_routes import simulated_cluster
+from tests.unit.web.undoing import state
+
+KEYS = {
+    "shop/host": b"DB-old",
+    "shop/mail": b"smtp1",
+    "shop/workers": b"8",
+    "staging/cache": b"on",
+    "staging/host": b"db-test",
+    "staging/workers": b"8",
+    "secrets/host": b"hunter2",
+    "jobs.yaml": b"password: |\n  hunter2-db-old\nurl: postgres://jobs:hunter2@db-old/jobs\n",
+}
+
+
+@pytest.fixture
+def settings(world):
+    world.apply(Rewrite(tuple(Edit(key, 0, value) for key, value in KEYS.items())))
+
+
+def test_find_searches_names_and_values_and_masks_before_it_cuts(cloudctl, settings, terminal):
+    assert cloudctl("find", "db-old").out == b"jobs.yaml\nshop/host\n"
+    assert cloudctl("find", "MAIL", "shop/", "--values").out == b"shop/mail\tsmtp1\n"
+    for chosen in ("plain", "json", "table"):
+        shown = cloudctl("find", "db-old", "--values", "--hide-secrets", "-o", chosen).out
+        assert b"****@db-old/jobs" in shown and b"hunter2" not in shown
+    assert "--show-secrets" in cloudctl("find", "db-old", "--values", on=terminal).err
+    assert "hunter2" not in terminal.getvalue()
+    assert [cloudctl("find", text).status for text in ("db.old", "", "a\nb")] == [3, 2, 2]
+
+
+@pytest.mark.parametrize("filler", [b"x", b"\n", b"\xff", "ß".encode()])
+def test_an_excerpt_is_one_short_line_with_the_match(filler):
+    for before, after in ((0, 900), (900, 0), (900, 900), (3, 3)):
+        shown = excerpt(filler * before + b"Needle" + filler * after, "neeDLE")
+        assert "Needle" in shown and shown.isprintable() and len(shown) <= 200
+        assert (shown.startswith("..."), shown.endswith("...")) == (before > 3, after > 3)
+    assert excerpt(b"first" + filler * 900, "absent").startswith("first")
+
+
+def test_diff_shows_what_an_exact_copy_would_change(cloudctl, world, settings):
+    world.put("staging/session?ttl=1h", b"1")
+    world.ask("POST", "/locks/staging/lock?ttl=1h")
+    world.ask("PUT", "/v1/kv/staging/workers?flags=7", body=b"8")
+    compared = cloudctl("diff", "shop/", "staging/")
+    assert compared.status == 4
+    assert compared.out.decode().splitlines() == [
+        "+ shop/cache = on",
+        "~ shop/host: DB-old -> db-test",
+        "- shop/mail = smtp1",
+        "~ shop/workers: only its flags change",
+    ]
+    world.put("staging/mail", b"\xff")
+    planned = cloudctl("copy", "staging/", "shop/", "--exact", "--check", "-o", "json")
+    compared = cloudctl("diff", "shop/", "staging/", "-o", "json")
+    assert (planned.status, json.loads(planned.out)["changes"]) == (4, json.loads(compared.out)["changes"])
+
+    assert "! staging/lock is left alone" in cloudctl("copy", "staging/", "shop/", "--exact", "--yes").err
+    compared = cloudctl("diff", "shop/", "staging/")
+    assert (compared.status, compared.out) == (0, b"")
+    assert cloudctl("diff", "shop/host", "staging/session").status == 3
+
+
+SLIPS = [
+    ("diff shop staging", 3, "'shop/'"),
+    ("diff shop/ staging", 2, "'staging/'"),
+    ("diff shop/ stagign/", 3, "'stagign/' has no keys"),
+    ("diff shop/hos shop/host", 3, "'shop/hos' does not exist"),
+    ("copy staging shop --yes", 3, "'staging/' and 'shop/'"),
+    ("copy staging/ shop/ --yes", 4, "--only-new"),
+    ("copy staging/ shop/ --only-new --exact --yes", 2, "only one"),
+    ("copy staging/ test/", 2, "--yes"),
+    ("move staging/host shop/host --yes", 4, "cloudctl diff shop/host staging/host"),
+    ("move staging/host shop --yes", 2, "'shop/host'"),
+]
+
+
+def test_a_slip_has_its_status_and_its_advice(cloudctl, world, settings):
+    for command, status, advice in SLIPS:
+        result = cloudctl(*command.split())
+        assert (result.status, result.out, state(world)) == (status, b"", KEYS), command
+        assert advice in result.err
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize(
+    "command", ["move --overwrite --check", "copy --exact --check -o json", "diff", "diff -o json"]
+)
+def test_a_value_is_masked_if_either_of_its_names_suggests_a_secret(cloudctl, settings, command):
+    for names in (("secrets/", "shop/"), ("shop/", "secrets/"), ("secrets/host", "shop/host")):
+        shown = cloudctl(*command.split(), *names, "--hide-secrets").out
+        assert b"****" in shown and not re.search(b"hunter2|DB-old|smtp1", shown)
+
+
+def test_a_move_names_the_undo_that_takes_it_back(cloudctl, world, settings):
+    moved = cloudctl("move", "staging/", "shop/", "--overwrite", "--yes")
+    assert "~ shop/workers: already has this value" in moved.err
+    assert (world.value("staging/host"), world.value("shop/host")) == (None, b"db-test")
+    cloudctl(*re.search(r"cloudctl (undo --revision \d+)", moved.err)[1].split(), "--yes")
+    assert state(world) == KEYS
+
+    moved = cloudctl("move", "shop/mail", "shop/smtp", "--yes", "-o", "json")
+    world.put("shop/mail", b"reused")
+    refused = cloudctl("undo", "--revision", str(json.loads(moved.out)["revision"]), "--yes")
+    assert "may remove the only copy" in refused.err
+
+
+@pytest.mark.thorough
+def test_without_a_history_a_move_warns_and_names_no_undo(cloudctl, settings, terminal):
+    cloudctl("history-rule", "set", "secrets/", "--versions", "0")
+    moved = cloudctl("move", "secrets/", "vault/", "--yes", on=terminal)
+    assert moved.status == 0
+    assert "the history keeps nothing for 'secrets/host'" in moved.err and "--revision" not in moved.err
+
+
+@pytest.mark.thorough
+def test_a_token_that_only_reads_can_find_compare_and_check(cloudctl, network, monkeypatch):
+    simulated_cluster(network, monkeypatch, with_tokens=True)
+    cloudctl("put", "app/a/k", "1")
+    cloudctl("put", "app/b/k", "2")
+    token = cloudctl("token", "create", "viewer", "--read-only", "--prefix", "app/").out.decode().strip()
+    monkeypatch.setenv("AUTH_TOKEN", token)
+    assert cloudctl("find", "2", "app/").out == b"app/b/k\n"
+    assert cloudctl("diff", "app/a/", "app/b/").status == 4
+    assert cloudctl("move", "app/a/", "app/c/", "--check").status == 4
+    assert "may not write" in cloudctl("move", "app/a/", "app/c/", "--yes").err
