@@ -95,13 +95,18 @@ def test_a_write_that_was_sent_is_never_repeated(
     assert received(nodes) == sent
 
 
-@pytest.mark.parametrize(("path", "status"), [(BLOCKING_QUERY, 500), ("/kv/k?wait=1m", 503)])
-def test_a_waiting_read_outlasts_the_restart_of_every_node(tmp_path: Path, path: str, status: int) -> None:
-    statuses = itertools.cycle([status, status, status, 200])
+@pytest.mark.parametrize("path", [BLOCKING_QUERY, "/kv/k?wait=1m"])
+def test_a_waiting_read_outlasts_the_restart_of_every_node(tmp_path: Path, path: str) -> None:
+    statuses = itertools.cycle([503, 503, 503, 200])
+
+    def respond(request: ReceivedRequest) -> Reply:
+        asks_for_503 = request.headers.get("Minicloud-Proxy") == "retries"
+        return Reply(next(statuses) if asks_for_503 else 500)
+
     ports = free_ports(3)
     with contextlib.ExitStack() as stack:
         for port in ports:
-            stack.callback(ThreadedServer(lambda _: Reply(next(statuses), b""), port=port).stop)
+            stack.callback(ThreadedServer(respond, port=port).stop)
         proxy = stack.enter_context(nginx_for(tmp_path, ports))
         assert proxy.ask("GET", path)[0] == 200
         assert proxy.ask("GET", path)[0] == 200, "also while nginx avoids all nodes"
@@ -116,6 +121,13 @@ def test_without_a_leader_a_blocking_query_gets_the_error_of_a_node(
     for node in nodes[:stopped]:
         node.stop()
     assert {proxy.ask("GET", BLOCKING_QUERY) for _ in range(6)} == {(status, b"from a node")}
+
+
+def test_the_holder_of_a_lock_learns_that_its_node_has_no_leader(proxy: NginxProxy, nodes: list[ScriptedNode]) -> None:
+    """The other nodes may be behind a partition, where a repeated query would wait in silence."""
+    nodes[0].status = 500
+    assert sorted(proxy.ask("GET", BLOCKING_QUERY)[0] for _each_node in nodes) == [200, 200, 500]
+    assert len(received(nodes)) == 3
 
 
 def test_an_election_leaves_no_outage_behind(proxy: NginxProxy, nodes: list[ScriptedNode]) -> None:

@@ -108,6 +108,18 @@ def test_a_wait_ends_with_its_client_and_with_the_node(consul):
     assert (error(waiting.response())[0], node.watchers) == (500, 0)
 
 
+@pytest.mark.parametrize(("event", "status"), [("stop", 503), ("partition", 500)])
+def test_a_proxy_gets_a_status_to_repeat_only_from_a_node_that_stops(consul, event, status):
+    node_id = consul.world.id_of("follower")
+    waiting = consul.blocked(f"kv/a?index={consul.world.put('a')}", headers={"Minicloud-Proxy": "retries"})
+    if event == "stop":
+        consul.world.servers[node_id].shut_down(1)
+    else:
+        isolate(consul.world.cluster, node_id)
+        consul.world.pass_time(4)
+    assert error(waiting.response())[0] == status
+
+
 def test_sessions_wake_when_one_begins_or_ends(consul):
     waiting = consul.blocked(f"session/list?index={index_of(consul.get('session/list'))}")
     session = consul.session()
