@@ -4,9 +4,10 @@ import io
 import socket
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from threading import Thread
+from threading import Barrier, Thread, current_thread
 
 import pytest
 
@@ -15,6 +16,7 @@ from tests.support import document
 from tests.support.cluster import cluster_in, nodes_in, wait_for
 from tests.support.plain_http import Connection, Request, ask_once
 from tests.support.ports import free_ports
+from tests.support.processes import START_LIMIT_S
 from tests.support.threaded_server import POLL_S, ReceivedRequest, Reply, ThreadedServer
 from tests.tools.programs import BackgroundProgram, needs
 
@@ -120,3 +122,27 @@ def test_an_abandoned_request_is_not_delivered_when_a_cut_ends(mark: str, tmp_pa
         time.sleep(RECONNECT_S)
         wait_for(lambda: ask_once(port, "GET", "/kv/later").status == 200, "the proxy serves again")
     assert targets == {"/readyz", "/kv/later"}
+
+
+def test_the_connections_to_a_node_are_used_again(mark: str, tmp_path: Path) -> None:
+    client_count = 16
+    all_arrived = Barrier(client_count, timeout=START_LIMIT_S)
+    threads = set()  # The server has one thread for each connection.
+
+    def respond(request: ReceivedRequest) -> Reply:
+        if request.target == "/kv/k":
+            threads.add(current_thread())
+            all_arrived.wait()
+        return Reply()
+
+    with ExitStack() as stack:
+        node = stack.enter_context(ThreadedServer(respond, keep_alive=True))
+        node.socket.listen(2 * client_count)
+        port = stack.enter_context(proxy_for(mark, tmp_path, [node.server_port] * 3))
+        clients = [stack.enter_context(closing(Connection(port))) for _ in range(client_count)]
+        pool = stack.enter_context(ThreadPoolExecutor(client_count))
+        for _ in range(10):
+            responses = pool.map(lambda client: client.ask(Request("GET", "/kv/k")), clients)
+            assert {response.status for response in responses} == {200}
+    # A proxy may keep a connection for each client and each of the three servers.
+    assert len(threads) <= 3 * client_count
