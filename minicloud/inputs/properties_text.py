@@ -12,6 +12,7 @@ MAX_VALUE_LINES = 500
 """The maximum number of lines of one value. That is several times the length of a certificate."""
 
 _CONTINUATION = re.compile(r"\\\n[ \t\f]*")
+_NAME_AND_SIGN = re.compile(r"[ \t\f]*+(?:\\.|[^ \t\f=:])++[ \t\f]*+[=:]")
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _COMMENT_BLOCK = re.compile(r"^[ \t\f]*+([#!]).*(?:\n[ \t\f]*+\1.*)*+", re.MULTILINE)
 """Matches adjacent comment lines that begin with the same character."""
@@ -34,6 +35,15 @@ def documents(text: str) -> list[list[Assignment]]:
         line += match[0].count("\n")
         position = match.end()
     return found
+
+
+def has_explicit_assignment(text: str) -> bool:
+    """Return whether any property has the form ``NAME=value`` or ``NAME: value``.
+
+    Java also accepts ``NAME value`` and a bare ``NAME``, so nearly any text is a valid file.
+    """
+    properties = (_CONTINUATION.sub("", match[0]) for match in PROPERTY.finditer(text))
+    return any(map(_NAME_AND_SIGN.match, properties))
 
 
 def _has_separator(comments: str) -> bool:

@@ -26,6 +26,12 @@ USE_EXPORTS = "expected the output of 'consul kv export' or of 'etcdctl get -w j
 _SECTION = re.compile(r"""^[ \t]*\[\[?[ \t]*[A-Za-z_][\w. "'-]*\]\]?[ \t]*(#.*)?$""", re.MULTILINE)
 _ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
 
+_ENV_FILE_NAME = re.compile(r"\.env(\.|$)", re.IGNORECASE)
+_SPRING_PROFILE = re.compile(r"spring\.config\.activate\..+|spring\.profiles")
+"""Matches the name of a property that limits one of Spring's documents to a profile."""
+_JAVA_ESCAPE = re.compile(r"\\[:=#!]|\\u[0-9A-Fa-f]{4}|[\w:]\\\\")
+"""Matches the escapes of Java that do not look like a part of a Windows path."""
+
 
 # Before the file is parsed
 
@@ -109,6 +115,26 @@ def _has_sections(text: str) -> bool:
 
 
 # After the file is parsed
+
+
+def line_like_properties(text: str, file_name: str, assignments: list[env_text.Assignment]) -> int:
+    """Return the number of the first line that suggests ``.properties`` rather than ``env``, or 0.
+
+    ``assignments`` are the result of reading ``text`` as ``env``.
+    """
+    if _ENV_FILE_NAME.search(os.path.basename(file_name)):
+        return 0
+    lines = text.split("\n")
+    for line, name, value in assignments:
+        if _SPRING_PROFILE.fullmatch(name):
+            return line
+        if "\\" not in value:
+            continue
+        is_quoted = lines[line - 1].partition("=")[2].lstrip().startswith(("'", '"'))
+        is_java_name = "." in name
+        if not is_quoted and (is_java_name or _JAVA_ESCAPE.search(value)):
+            return line
+    return 0
 
 
 def is_entry(found: dict[str, Any]) -> bool:

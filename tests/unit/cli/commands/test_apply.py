@@ -74,3 +74,35 @@ def test_a_backup_with_tokens_gives_only_its_keys(cloudctl, network, monkeypatch
     assert cloudctl("apply", file, "--only", "app/", "--prefix", "copy/", "--yes").status == 0
     assert stored(cloudctl, "copy/") == {"db": "good"}
     assert b"shop" not in cloudctl("token", "list").out
+
+
+@pytest.mark.parametrize(
+    ("existing", "is_refused"),
+    [
+        (["old"], True),
+        (["same", "changed", "old", "older", "session?ttl=1h"], True),
+        (["same", "changed", "old"], False),
+        (["session?ttl=1h"], False),
+    ],
+    ids=["all", "half", "a third", "no permanent key"],
+)
+def test_a_file_that_may_be_no_settings_cannot_delete_half_of_a_prefix(cloudctl, world, tmp_path, existing, is_refused):
+    for name in existing:
+        world.put(f"shop/{name}", b"1")
+    file = tmp_path / "shop.properties"
+    file.write_text("same 1\nchanged 2\nnew 3\n")
+    command = ("apply", str(file), "--prefix", "shop/", "--yes")
+    before = stored(cloudctl, "shop/")
+    done = cloudctl(*command)
+    assert "Warning: No line has the form NAME=value" in done.err
+    if is_refused:
+        assert (done.status, stored(cloudctl, "shop/")) == (1, before)
+        assert "add --format properties" in done.err
+        done = cloudctl(*command, "--format", "properties")
+    assert (done.status, stored(cloudctl, "shop/")["new"]) == (0, "3")
+
+
+def test_piped_properties_get_a_warning_and_keep_their_values(cloudctl, world, monkeypatch):
+    pipe_in(monkeypatch, rb"db.url=jdbc\:h2")
+    assert "--format properties" in cloudctl("apply", "-", "--prefix", "shop/", "--yes").err
+    assert stored(cloudctl, "shop/") == {"db.url": r"jdbc\:h2"}

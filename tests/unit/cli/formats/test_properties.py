@@ -103,3 +103,65 @@ def test_a_saved_http_error_is_refused(error):
 def test_properties_may_be_named_after_http_errors():
     assert read("404=Not Found") == {"404": "Not Found"}
     assert read("404: Not Found\n410: Gone") == {"404": "Not Found", "410": "Gone"}
+
+
+def warnings_of(text: str, name: str, chosen: str | None = None) -> str:
+    file = KeyFile(TextFile(BytesIO(text.encode())), name, chosen)
+    list(file.read().entries)
+    return "\n".join(file.warnings)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "$ANSIBLE_VAULT;1.2;AES256;prod\n6231\n",
+        "version https://git-lfs.github.com/spec/v1\noid sha256:ab\nsize 7\n",
+        "upstream connect error, reason: overflow",
+        "# a=1\n! b: 2\nnull\n",
+        "a b\\\nc=d\n",
+        "a\\=b c\n",
+    ],
+)
+def test_a_file_without_any_assignment_gets_a_warning(text: str) -> None:
+    assert "--format properties" in warnings_of(text, "a.properties")
+    assert warnings_of(text, "a.properties", "properties") == ""
+
+
+@pytest.mark.parametrize("text", ["", "# nothing", "a 1\nb=", " a : 1", "a\\ b=1", "a\\\n  =1"])
+def test_an_empty_file_or_one_with_an_assignment_gets_no_warning(text: str) -> None:
+    assert warnings_of(text, "a.properties") == ""
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        r"URL=http\://db",
+        r"name=caf\u00E9",
+        r"folder=C:\\data",
+        r"mail.footer=one\ntwo",
+        "spring.config.activate.on-profile=dev",
+        "spring.profiles=dev",
+    ],
+)
+def test_properties_that_are_guessed_to_be_env_get_a_warning(line: str) -> None:
+    text = f"a=1\r\n#---\r\n{line}\r\n"
+    for name in ("-", "a.properties.txt"):
+        assert warnings_of(text, name).startswith("Line 3 has Java's escapes or Spring's profiles")
+    assert warnings_of(text, "-", "env") == ""
+    assert warnings_of(text, "prod.env") == ""
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        r"A=C:\temp\users",
+        r"A=\\server\share",
+        r"A=one\ntwo",
+        r"A='caf\u00e9'",
+        r"A=1 # http\://db",
+        "A='\nspring.profiles=a\\:b\n'",
+        "db.url=jdbc:x://db",
+    ],
+)
+def test_an_ordinary_env_file_gets_no_warning(line: str) -> None:
+    assert warnings_of(f"B=1\n#---\n{line}\n", "-") == ""
