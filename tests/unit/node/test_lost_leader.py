@@ -4,7 +4,9 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.kv.outcomes import PutDone
+from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.node.errors import NotLeader
+from minicloud.node.quotas.cluster_disks import ClusterDisks
 from tests.sim.stage import elect, isolate, others, rejoin, some_follower, world_of
 
 SLOW = {"election_timeout_ms": (4000, 8000), "heartbeat_ms": 800}
@@ -98,6 +100,21 @@ def test_a_single_node_that_stalls_with_a_new_write_carries_it_out():
     leader.act_again()
     world.until(lambda: outcomes, 5.0)
     assert isinstance(outcomes[0], PutDone)
+
+
+@pytest.mark.parametrize("delay_s", [1.8, 4.5])
+@pytest.mark.parametrize("step", [(DiskTrouble, "check_folder"), (ClusterDisks, "tick")], ids=["early", "late"])
+def test_writes_go_on_if_every_tick_is_a_stall(monkeypatch, step, delay_s):
+    world = world_of(1)
+    leader = elect(world)
+    losses = record_losses(world)
+    monkeypatch.setattr(*step, lambda *_: leader.disk.on_slow(delay_s))
+    world.run(2 * delay_s)
+    outcomes = []
+    leader.node.submit(Put("a", b""), 30.0, outcomes.append)
+    world.until(lambda: outcomes, 40.0)
+    assert isinstance(outcomes[0], PutDone)
+    assert losses == []
 
 
 def test_a_stall_only_delays_a_real_loss_and_does_not_end_it():
