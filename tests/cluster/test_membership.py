@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from minicloud.client import Client, ErrorResponse
 from tests.support.cluster import NAMES, Cluster, cluster_in
 from tests.support.writers import assert_nothing_lost, load_on
 
@@ -39,6 +40,20 @@ def test_repeated_requests_to_add_a_node_add_it_once(shared: Cluster) -> None:
     shared.members["node1"].put("by-hand", b"5")
     assert node.get("by-hand") == b"5"
     remove(shared, "node5")
+
+
+def test_a_join_corrects_a_wrong_http_address_but_keeps_a_right_one(shared: Cluster) -> None:
+    node = shared.add("node6").start().wait_for("/livez")
+    raft_addr = f"127.0.0.1:{node.raft_port}"
+    of_another_node = f"127.0.0.1:{shared.members['node1'].http_port}"
+    with Client(of_another_node) as kv:
+        kv.join("node6", raft_addr, http_addr=of_another_node)
+        shared.wait_voters(*NAMES, "node6")
+        shared.wait_ready("node6")
+        kv.join("node6", raft_addr, http_addr=f"127.0.0.1:{node.http_port}")
+        with pytest.raises(ErrorResponse, match="The id node6 is taken"):
+            kv.join("node6", raft_addr, http_addr=of_another_node)
+    remove(shared, "node6")
 
 
 def remove(shared: Cluster, name: str) -> None:

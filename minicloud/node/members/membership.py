@@ -26,7 +26,7 @@ from minicloud.node.driver import Driver
 from minicloud.node.errors import ChangeRejected, QuorumAtRisk, UnknownMember
 from minicloud.node.members.configuration_changes import CHANGE_TIMEOUT_S, ConfigurationChanges, check_leads
 from minicloud.node.members.join_request import JoinRequest
-from minicloud.node.members.moves import Moves
+from minicloud.node.members.moves import Moves, id_is_taken
 from minicloud.node.members.transfers import transfer_leadership
 from minicloud.node.settings import TICK_S
 from minicloud.peer.interface import Network
@@ -162,6 +162,8 @@ class Membership:
             return None if updated.auto_promote == member.auto_promote else old.with_member(updated)
         if not request.is_from_operator:
             self._moves.check_move(old, member, request)
+        elif self._moves.runs_elsewhere(member, request):
+            raise id_is_taken(member)
         elif request.raft_addr != member.raft_addr:
             _check_address(old, request)
         return old.with_member(updated)

@@ -16,6 +16,15 @@ from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.configuration import Configuration, Member
 
 
+def id_is_taken(member: Member) -> ChangeRejected:
+    """Return the error for an operator's join that would give a running member other addresses."""
+    return ChangeRejected(
+        f"The id {member.node_id} is taken: that member runs at {member.raft_addr}, with HTTP at {member.http_addr}. "
+        "Start the new node with another node_id and an empty data folder. "
+        f"To move {member.node_id}, stop it, change its addresses, and start it."
+    )
+
+
 class Moves:
     """Detects members that have moved to new addresses, which the configuration should then list.
 
@@ -91,18 +100,24 @@ class Moves:
             raise ChangeRejected(f"{request.raft_addr} is the address of {holder}.")
 
     def _is_from_clone(self, present: Member, request: JoinRequest) -> bool:
-        """Return whether the member is known to run at other addresses than those in the request."""
-        requested = (request.raft_addr, request.http_addr)
         if present.node_id == self._node_id:
-            return requested != (self._own_addresses() or present.addresses)
-        process = self._driver.links.process_of(present)
-        if process is None:
-            return False
-        if process.addresses is not None:
-            return requested != process.addresses
-        # Some processes name no addresses in their handshake. If we have reached such a process at
-        # the listed address, then a request for another address must come from a clone.
-        return process.reached_at == present.raft_addr and request.raft_addr != present.raft_addr
+            return (request.raft_addr, request.http_addr) != (self._own_addresses() or present.addresses)
+        return self.runs_elsewhere(present, request)
+
+    def runs_elsewhere(self, present: Member, request: JoinRequest) -> bool:
+        """Return whether the member is known to run at other addresses than those in the request."""
+        announced = self._announced_addresses(present)
+        if announced is not None:
+            return (request.raft_addr, request.http_addr) != announced
+        # Some processes name no addresses in their handshake. We then know only the Raft address at
+        # which we have reached the process.
+        return self._runs_at(present) == present.raft_addr and request.raft_addr != present.raft_addr
+
+    def _announced_addresses(self, member: Member) -> tuple[str, str] | None:
+        if member.node_id == self._node_id:
+            return self._own_addresses()
+        process = self._driver.links.process_of(member)
+        return None if process is None else process.addresses
 
     def _member_running_at(self, configuration: Configuration, node_id: str, raft_addr: str) -> str:
         """Return another member that is listed at that address and still runs there; empty if there is none."""

@@ -1,6 +1,7 @@
 """Members that join, leave, change their address, or transfer their leadership."""
 
 import pytest
+from attrs import evolve
 
 from minicloud.node.errors import ChangeRejected, QuorumAtRisk, UnknownMember
 from minicloud.node.members.join_request import JoinRequest
@@ -108,6 +109,31 @@ def test_a_node_with_the_address_of_another_member_is_rejected():
     with pytest.raises(ChangeRejected, match="the address of n2"):
         result(world, elect(world).node.join(JoinRequest("n9", "n2:9011", "n9:9001"), 10.0))
     assert world.configuration.get("n9") is None
+
+
+@pytest.mark.parametrize("name", ["n1", "n2"], ids=["leader", "follower"])
+@pytest.mark.parametrize(
+    ("has_join_url", "change"),
+    [(False, {"raft_addr": "new:9011"}), (True, {"raft_addr": "new:9011"}), (True, {"http_addr": "new:9001"})],
+)
+def test_an_operator_cannot_give_a_running_member_another_address(name, has_join_url, change):
+    world = world_of(has_join_url=has_join_url)
+    leader = elect(world, "n1")
+    before = world.configuration.get(name)
+    own_join = JoinRequest(name, *before.addresses)
+    with pytest.raises(ChangeRejected, match=f"The id {name} is taken"):
+        result(world, leader.node.join(evolve(own_join, **change), 10.0))
+    result(world, leader.node.join(own_join, 10.0))
+    assert world.configuration.get(name) == before
+
+
+def test_an_operator_can_give_a_stopped_member_other_addresses():
+    world = world_of()
+    leader = elect(world, "n1")
+    world.kill("n2")
+    world.run(0.1)
+    result(world, leader.node.join(JoinRequest("n2", "new:9011", "new:9001"), 10.0))
+    assert world.configuration.get("n2").addresses == ("new:9011", "new:9001")
 
 
 def test_a_member_is_reached_at_its_new_address():

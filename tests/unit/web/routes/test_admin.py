@@ -1,3 +1,5 @@
+import json
+
 import pytest
 
 from minicloud.node.errors import (
@@ -56,6 +58,17 @@ def test_a_member_that_joins_again_keeps_its_http_address(world, node):
     assert post(world, "/raft/join", member + b',"http_addr":"127.0.0.1:80"}', node=node).code == 204
     before = configuration(world)
     assert post(world, "/raft/join", member + b"}", node=node).code == 204
+    assert configuration(world) == before
+
+
+@pytest.mark.parametrize("role", ["leader", "other"])
+def test_a_join_does_not_replace_an_http_address_that_works(world, node, role):
+    member = world.member(role)
+    before = configuration(world)
+    body = {"node_id": member.node_id, "raft_addr": member.raft_addr, "http_addr": "127.0.0.1:9004"}
+    refused = post(world, "/raft/join", json.dumps(body).encode(), node=node)
+    assert refused.problem == "change_refused"
+    assert f"The id {member.node_id} is taken" in refused.json["detail"]
     assert configuration(world) == before
 
 
