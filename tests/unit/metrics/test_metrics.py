@@ -1,6 +1,7 @@
 """The metrics, their names and their format."""
 
 import gc
+import sys
 
 import prometheus_client
 import pytest
@@ -158,10 +159,14 @@ def test_counters_and_histograms_look_like_those_of_prometheus_client() -> None:
     assert generate_latest(ours) == generate_latest(theirs)
 
 
-def test_there_are_metrics_of_the_process_and_the_garbage_collector(metrics: Metrics) -> None:
+@pytest.mark.skipif(sys.platform != "linux", reason="prometheus_client reads them from Linux's /proc")
+def test_there_are_metrics_of_the_process(metrics: Metrics) -> None:
+    assert samples(metrics)["process_resident_memory_bytes"] > 0
+
+
+def test_there_are_metrics_of_the_garbage_collector(metrics: Metrics) -> None:
     before = gc.get_stats()[2]["collections"]
     found = samples(metrics)
-    assert found["process_resident_memory_bytes"] > 0
     assert before <= found["python_gc_collections_total{generation=2}"] <= gc.get_stats()[2]["collections"]
 
 

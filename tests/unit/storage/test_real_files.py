@@ -171,7 +171,14 @@ def test_a_read_is_complete_although_the_system_reads_it_in_parts(tmp_path):
     whole.close()
 
 
+@pytest.fixture
+def without_full_sync(monkeypatch):
+    """Sync with ``os.fsync`` even on macOS, whose ``F_FULLFSYNC`` has a test of its own."""
+    monkeypatch.setattr(real_files, "sys", SimpleNamespace(platform="linux"))
+
+
 @needs_posix
+@pytest.mark.usefixtures("without_full_sync")
 def test_fsync_is_used_if_there_is_no_fdatasync(tmp_path, monkeypatch):
     synced = []
     monkeypatch.delattr(real_files.os, "fdatasync", raising=False)
@@ -183,6 +190,7 @@ def test_fsync_is_used_if_there_is_no_fdatasync(tmp_path, monkeypatch):
 
 
 @needs_posix
+@pytest.mark.usefixtures("without_full_sync")
 @pytest.mark.parametrize(("number", "is_raised"), [(errno.EINVAL, False), (errno.EIO, True)])
 def test_an_unsupported_folder_sync_is_ignored_and_a_failed_one_raises(tmp_path, monkeypatch, number, is_raised):
     def fsync(descriptor):
