@@ -102,7 +102,7 @@ def _why_missing(ctl: Invocation, name: str) -> str:
         return f"The folder {name!r} has {content}."
     if first and first[0].key == name:
         return f"The key {name!r} expires or is a lock, so it is not compared."
-    if first and wait(ctl.client.count(name + "/")):
+    if wait(ctl.client.count(name + "/")):
         return f"The key {name!r} does not exist. For the folder, add the final slash: {name + '/'!r}."
     return f"The key {name!r} does not exist."
 
