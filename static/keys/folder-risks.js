@@ -30,7 +30,7 @@ export async function risksOfDeleting(prefix) {
  * @param {string} prefix
  * @returns {Promise<Risks>}
  */
-async function risksForUndo(prefix) {
+export async function risksForUndo(prefix) {
   if (!isAdmin()) {
     const page = await readHistory(prefix);
     return page.keeps_history ? RULES_UNKNOWN : NONE_KEPT;

@@ -6,7 +6,7 @@ import { reloadHistory } from "./history.js";
 import { showAtValue } from "./messages.js";
 import { isLocked } from "./panel.js";
 import { openKey, readAgain } from "./reading.js";
-import { refreshAll, setFollowing } from "./search.js";
+import { refreshAll, repeatValueSearch, setFollowing } from "./search.js";
 import { treeState } from "./tree.js";
 import { refreshAfter } from "./updates.js";
 import { currentItem, isCurrentVisible, showNoValue } from "./value.js";
@@ -30,7 +30,10 @@ let last = null;
 let [treeTimer, panelTimer] = [0, 0];
 
 export function startFollowing() {
-  onClick("refresh", readAll);
+  onClick("refresh", () => {
+    repeatValueSearch();
+    readAll();
+  });
   startWatch({ onChange: collect, onGap: readAll, onFollowing: setFollowing });
 }
 

@@ -11,7 +11,7 @@ const PAGE_ROWS = 200;
 const MAX_REQUESTS = 4;
 /** A search ends after this many matches. */
 const MAX_FOUND = 1000;
-/** A search ends after this many requests. Each covers 10,000 keys, so a million keys take a second or two. */
+/** A search in names ends after this many requests. Each covers 10,000 keys, so a million keys take a second or two. */
 const MAX_SEARCH_REQUESTS = 100;
 
 /**
@@ -19,8 +19,9 @@ const MAX_SEARCH_REQUESTS = 100;
  * After a search, `searched.keys` is the number of keys scanned, and `searched.isAll` says whether the scan reached the end.
  */
 export class Folder {
-  constructor(prefix, delimiter, parentPage = null, contains = "") {
+  constructor(prefix, delimiter, parentPage = null, contains = "", inValues = false) {
     this.contains = contains;
+    this.inValues = inValues;
     this.searched = null;
     this.prefix = prefix;
     this.delimiter = delimiter;
@@ -118,9 +119,13 @@ export async function load(page, list) {
 /** Loads all search results into one page. */
 async function search({ folder, refreshes }, list) {
   const found = { entries: [], revision: Infinity, refreshes, cursor: null, searched: { keys: 0, isAll: false } };
+  const { prefix, contains, inValues } = folder;
+  // One request may cover only a few large values. Writes do not repeat such a search, so it can
+  // afford to go on to the end.
+  const maxRequests = inValues ? Infinity : MAX_SEARCH_REQUESTS;
   let cursor = "";
-  for (let request = 0; request < MAX_SEARCH_REQUESTS && cursor !== null && found.entries.length < MAX_FOUND; request += 1) {
-    const response = await list({ prefix: folder.prefix, contains: folder.contains, cursor, limit: MAX_FOUND - found.entries.length });
+  for (let request = 0; request < maxRequests && cursor !== null && found.entries.length < MAX_FOUND; request += 1) {
+    const response = await list({ prefix, contains, inValues, cursor, limit: MAX_FOUND - found.entries.length });
     found.entries.push(...entriesOf(response));
     found.revision = Math.min(found.revision, response.revision);
     found.searched.keys += response.searched;

@@ -6,7 +6,7 @@
 import { $ } from "../dom.js";
 
 const PARTS = ["no-key", "loading", "value-view", "no-value", "editor", "conflict", "history"];
-const LOCKED_BUTTONS = ["edit", "delete", "to-history", "no-value-history", "no-value-action", "save", "cancel", "compare", "keep-editing", "use-theirs", "overwrite"];
+const LOCKED_BUTTONS = ["edit", "delete", "to-history", "key-copy", "key-rename", "no-value-history", "no-value-action", "save", "cancel", "compare", "keep-editing", "use-theirs", "overwrite"];
 const LOCKED_FIELDS = ["key", "value", "ttl", "note"];
 
 let step = 0;

@@ -38,7 +38,8 @@ function scrollTo(position, rows) {
 
 export function showRowAt(row, rows) {
   const { top, stretch } = viewport(rows);
-  const [upper, lower] = [row * ROW_PX, (row + 1) * ROW_PX - $("tree").clientHeight];
+  const height = Math.floor($("tree").getBoundingClientRect().height); // `clientHeight` may round up.
+  const [upper, lower] = [row * ROW_PX, (row + 1) * ROW_PX - height];
   if (upper < top * stretch) scrollTo(upper, rows);
   else if (lower > top * stretch) scrollTo(lower, rows);
 }

@@ -12,12 +12,16 @@ import { age, count, keyCount } from "../text.js";
 
 /** A search starts after this pause in typing. */
 const TYPING_PAUSE_MS = 150;
+/** A search in values costs the node more, so it waits longer for the rest of the text. */
+const VALUES_PAUSE_MS = 400;
 const AGE_PERIOD_MS = 1000;
 
 /** The prefix of the shown keys; null before the first search. */
 let prefix = null;
 /** The search text if "Anywhere in the key" is checked, else empty. */
 let contains = "";
+/** Whether values are searched for that text, too. */
+let inValues = false;
 /** The number of keys with the prefix, {count, revision}, or null. */
 let total = null;
 let counting = new AbortController();
@@ -35,13 +39,24 @@ export function startSearch() {
   });
   $("search").addEventListener("input", () => {
     clearTimeout(typingTimer);
-    typingTimer = setTimeout(searchTyped, TYPING_PAUSE_MS);
+    typingTimer = setTimeout(searchTyped, $("in-values").checked ? VALUES_PAUSE_MS : TYPING_PAUSE_MS);
   });
   $("search-form").addEventListener("submit", (event) => {
     event.preventDefault();
     searchTyped();
   });
-  $("anywhere").addEventListener("change", searchTyped);
+  $("anywhere").addEventListener("change", () => {
+    $("in-values").checked &&= $("anywhere").checked;
+    searchTyped();
+  });
+  $("in-values").addEventListener("change", () => {
+    $("anywhere").checked ||= $("in-values").checked;
+    searchTyped();
+  });
+  onClick("search-values", () => {
+    $("in-values").click();
+    $("search").focus();
+  });
   document.addEventListener("keydown", onSlash);
   $("search").addEventListener("keydown", (event) => {
     if (event.key !== "ArrowDown") return;
@@ -74,18 +89,26 @@ export function search() {
   clearTimeout(typingTimer);
   const text = $("search").value;
   const next = $("anywhere").checked ? [scope(), text] : [scope().startsWith(text) ? scope() : text, ""];
-  if (next[0] === prefix && next[1] === contains) return;
+  const wantsValues = next[1] !== "" && $("in-values").checked;
+  if (next[0] === prefix && next[1] === contains && wantsValues === inValues) return;
   [prefix, contains] = next;
+  inValues = wantsValues;
+  setText("refresh", inValues ? "Search again" : "Refresh");
   total = null;
   showError("");
+  browse(prefix, text === "" ? "/" : "", contains, inValues);
   showTotal();
-  browse(prefix, text === "" ? "/" : "", contains);
   recount();
 }
 
+export function repeatValueSearch() {
+  if (inValues) browse(prefix, "", contains, inValues);
+}
+
+/** Does not repeat a search in values, unless it has failed. */
 export function refreshAll() {
   showError("");
-  refresh();
+  if (!inValues || treeState().root.pages[0].failed) refresh();
   recount();
 }
 
@@ -114,6 +137,7 @@ async function recount() {
 
 export function showTreeError(error) {
   if (narrowAfter(error)) return;
+  if (error.document?.unknown_parameter === "in_values") return showError("This node cannot search in values. It needs an upgrade to 0.12.");
   showError(readFailure(error, "tree", refreshAll));
 }
 
@@ -131,11 +155,13 @@ function showTotal() {
   setText("tree-count", prefix ? `${keys} ${begin} with “${spelledOut(prefix)}”` : keys);
 }
 
-function searchSummary({ size, searched }) {
-  if (searched === null) return "Searching…";
+function searchSummary({ size, searched, pages }) {
+  if (searched === null) return pages[0].failed ? "The search has failed." : "Searching…";
   const keys = size === 1 ? "1 key contains" : `${count(size)} keys contain`;
   const all = searched.isAll ? `all ${count(searched.keys)}` : `the first ${count(searched.keys)} of ${count(total?.count)}`;
-  return `${keys} “${spelledOut(contains)}”. Searched ${all}.`;
+  const where = inValues ? "in the name or value" : "in the name";
+  const under = prefix ? ` under “${spelledOut(prefix)}”` : "";
+  return `${keys} “${spelledOut(contains)}” ${where}. Searched ${all}${under}.`;
 }
 
 export function setPartial(now) {
@@ -154,11 +180,21 @@ export function setFollowing(now) {
 /** Shows how long ago the visible rows were read, unless watch.js keeps them up to date. */
 export function showAge() {
   if ($("keys").hidden) return;
+  if (inValues) return showSearchAge();
   if (isFollowing) return setText("tree-age", "Updated automatically");
   const { oldest } = treeState();
   if (oldest === null) return;
-  const seconds = (performance.now() - oldest.readAt) / 1000;
-  setText("tree-age", `Revision ${oldest.revision}, read ${seconds < 2 ? "just now" : `${age(seconds)} ago`}`);
+  setText("tree-age", `Revision ${oldest.revision}, read ${ago(oldest.readAt)}`);
+}
+
+function showSearchAge() {
+  const { readAt } = treeState().root.pages[0];
+  setText("tree-age", readAt === null ? "" : `Searched ${ago(readAt)}. Not updated automatically.`);
+}
+
+function ago(readAt) {
+  const seconds = (performance.now() - readAt) / 1000;
+  return seconds < 2 ? "just now" : `${age(seconds)} ago`;
 }
 
 /** Shows the number of matches, and a message if the tree is empty. */
@@ -168,9 +204,10 @@ export function showResult() {
   const isAll = prefix === "" && contains === "" && !isPartial;
   $("no-keys").hidden = !isEmpty || !isAll;
   $("no-match").hidden = !isEmpty || isAll;
-  const noMatch = contains ? "No key contains this text" : "No key begins with this text";
+  const noMatch = contains ? `No ${inValues ? "name or value" : "name"} contains this text` : "No key begins with this text";
   setText("no-match-title", isPartial ? "The keys are not known yet" : noMatch);
   $("no-match-hint").hidden = contains !== "" || isPartial;
+  $("search-values").hidden = $("in-values").checked || $("search").value === "" || isPartial;
   setText("create-command", createCommand());
 }
 

@@ -59,10 +59,10 @@ export function startTree(callbacks) {
 }
 
 /** Shows the keys under `prefix`, in folders if `delimiter` is set. With `contains`, shows search results instead. */
-export function browse(prefix, delimiter, contains = "") {
+export function browse(prefix, delimiter, contains = "", inValues = false) {
   requests.controller.abort();
   requests = { count: 0, controller: new AbortController() };
-  root = new Folder(prefix, delimiter, null, contains);
+  root = new Folder(prefix, delimiter, null, contains, inValues);
   [active, pendingFocus] = [null, null];
   $("tree").scrollTop = 0;
   draw();

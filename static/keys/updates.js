@@ -11,6 +11,7 @@ import { changeTree } from "./tree.js";
  */
 export async function refreshAfter(changes) {
   changeTree((root) => {
+    if (root.inValues) return; // Only the user repeats a search in values.
     for (const { key, revision, isUpdate } of changes) {
       for (const { page, isFolder } of pagesWith(key, root)) if (page.revision < revision && !(isFolder && isUpdate)) refreshPage(page);
     }

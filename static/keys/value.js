@@ -33,10 +33,10 @@ export function startValue(showMessage) {
       showMessage("warn", error.message);
     }
   };
-  onClick("copy-key", () => copy(current.key, "Key copied."));
+  onClick("copy-key", () => copy(current.key, "Name copied to the clipboard."));
   onClick("copy-value", () => {
     if (formats.text === null) copy(toBase64(current.bytes), "Value copied as base64.");
-    else copy(formats.text, "Value copied.");
+    else copy(formats.text, "Value copied to the clipboard.");
   });
   onClick("download", () => download(current.key, current.bytes));
   onClick("reveal", () => setRevealed(!isRevealed));
@@ -58,6 +58,10 @@ function chosenFormat() {
 function offerActions() {
   if (current === null) return;
   for (const id of ["edit", "delete", "edit-hint"]) $(id).hidden = !mayWrite(current.key);
+  const isPermanent = !current.expiresAt && !current.lease && !current.lock;
+  // To POST /copy, a name that ends with a slash means the whole folder.
+  for (const id of ["key-copy", "key-compare"]) $(id).hidden = !isPermanent || current.key.endsWith("/");
+  $("key-rename").hidden = $("key-copy").hidden || !mayWrite(current.key);
   for (const id of ["to-history", "no-value-history"]) $(id).hidden = !reaches(current.key);
   $("no-value-action").hidden = $("no-value-action").textContent === "Create it" && !mayWrite(current.key);
 }

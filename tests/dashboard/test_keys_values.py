@@ -113,7 +113,7 @@ async def test_keys_and_values_are_copied_exactly(browser: Browser, nodes: FakeN
     await keys.page.evaluate(
         "Object.defineProperty(navigator, 'clipboard', {value: {writeText: async (text) => { window.copied = text; }}})"
     )
-    await keys.click("copy-key", "Key copied")
+    await keys.click("copy-key", "Name copied")
     assert await keys.page.evaluate("copied") == "\u202ekey"
     await keys.click("copy-value", "Value copied")
     assert await keys.page.evaluate("copied") == "va\u200blue\x1b"

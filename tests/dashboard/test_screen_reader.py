@@ -84,7 +84,9 @@ async def test_keys_work_with_a_screen_reader(browser: Browser, nodes: FakeNodes
         "Value",
         "JSON",
         "New key",
-        "Copy key",
+        "Copy name",
+        "Also in values",
+        "Copy to…",
         announced=("live-text", "value-message", "tree-message", "tree-count"),
     )
     await keys.begin_edit("mine")

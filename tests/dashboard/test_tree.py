@@ -175,17 +175,18 @@ async def test_slash_starts_a_search_anywhere_in_the_keys(
     await keys.page.press("/")
     assert await keys.page.focused() == "search"
     await keys.page.type("ann")
-    await keys.page.until(f"{COUNT} === '2 keys contain “ann”. Searched all 32.'")
+    await keys.page.until(f"{COUNT} === '2 keys contain “ann” in the name. Searched all 32.'")
     assert await keys.names() == ["joanna", "users/ann"]
     await keys.page.type("/x")
-    await keys.page.until(f"{COUNT} === '0 keys contain “ann/x”. Searched all 32.'")
+    await keys.page.until(f"{COUNT} === '0 keys contain “ann/x” in the name. Searched all 32.'")
     assert (
-        await keys.page.evaluate("document.getElementById('no-match-title').textContent") == "No key contains this text"
+        await keys.page.evaluate("document.getElementById('no-match-title').textContent")
+        == "No name contains this text"
     )
     monkeypatch.setattr(listing, "MAX_SEARCHED_KEYS", 1)
     store(nodes, *(f"n{number:03}" for number in range(200)))
     await keys.page.fill("search", "user")
-    await keys.page.until(f"{COUNT}.startsWith('0 keys contain “user”. Searched the first 100 of 2')")
+    await keys.page.until(f"{COUNT}.startsWith('0 keys contain “user” in the name. Searched the first 100 of 2')")
 
 
 @pytest_twisted.ensureDeferred

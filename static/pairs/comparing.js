@@ -1,0 +1,140 @@
+// Compares two keys or two folders. It uses only listings, so a read-only token can do it.
+
+import { listValues } from "../api.js";
+import { element } from "../dom.js";
+import { compareKeys, spelledOut } from "../keys/names.js";
+import { SHOWN_CHANGES } from "../keys/undo.js";
+import { keyCount } from "../text.js";
+import { InputError, pairBox, quoted, tally } from "./parts.js";
+
+/** @import { Job, Kind, Preview } from "./dialog.js" */
+/** @import { Change, Pair } from "./parts.js" */
+
+/**
+ * A key with its value. `name` is the part after the folder, and is empty for a single key.
+ * @typedef {{name: string, value?: string, value_base64?: string, flags?: string}} Item
+ */
+
+const KEYS_PER_PAGE = 1000;
+
+/**
+ * @param {Kind} kind
+ * @returns {Job}
+ */
+export function comparing(kind) {
+  return {
+    kind,
+    title: `Compare two ${kind}s`,
+    hint: "This changes nothing. Locks and expiring keys are not compared.",
+    sourceLabel: `First ${kind} (−)`,
+    targetLabel: `Second ${kind} (+)`,
+    modes: [],
+    isReadOnly: true,
+    preview: compare,
+  };
+}
+
+/**
+ * @param {Pair} pair
+ * @param {{signal: AbortSignal}} options
+ * @returns {Promise<Preview>}
+ */
+async function compare(pair, { signal }) {
+  const labels = {
+    change: "different",
+    delete: `only in ${spelledOut(pair.source)}`,
+    add: `only in ${spelledOut(pair.target)}`,
+  };
+  const counts = { equal: 0, change: 0, delete: 0, add: 0 };
+  const boxes = [];
+  for await (const { name, first, second } of matchedByName(pair, signal)) {
+    const action = actionFor(first, second);
+    counts[action] += 1;
+    if (action === "equal" || boxes.length === SHOWN_CHANGES) continue;
+    /** @type {Change} */
+    const change = {
+      key: pair.target + name,
+      action,
+      previous_value: first?.value,
+      previous_value_base64: first?.value_base64,
+      value: second?.value,
+      value_base64: second?.value_base64,
+    };
+    const title = name || `${pair.source} and ${pair.target}`;
+    const box = pairBox(pair, change, { title, what: labels[action] });
+    if (first && second && first.flags !== second.flags) {
+      box.append(element("p", "", `The flags differ: ${first.flags ?? 0} and ${second.flags ?? 0}.`));
+    }
+    boxes.push(box);
+  }
+  if (!pair.source.endsWith("/")) return { summary: counts.equal ? "The keys are equal." : "The keys differ.", boxes };
+  if (boxes.length === 0) return { summary: `The folders are equal. Each has ${keyCount(counts.equal)}.` };
+  const differences = tally([
+    { number: counts.change, what: labels.change },
+    { number: counts.delete, what: labels.delete },
+    { number: counts.add, what: labels.add },
+  ]);
+  return { summary: `${keyCount(counts.equal)} equal, ${differences}`, boxes };
+}
+
+/**
+ * @param {Item | undefined} first
+ * @param {Item | undefined} second
+ */
+function actionFor(first, second) {
+  if (first === undefined) return "add";
+  if (second === undefined) return "delete";
+  const hasSameValue = first.value === second.value && first.value_base64 === second.value_base64;
+  return hasSameValue && first.flags === second.flags ? "equal" : "change";
+}
+
+/**
+ * Merges the two sorted listings, so only one page of each is in memory.
+ * @param {Pair} pair
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<{name: string, first?: Item, second?: Item}>}
+ */
+async function* matchedByName({ source, target }, signal) {
+  const firsts = permanentItems(source, signal);
+  const seconds = permanentItems(target, signal);
+  let first = (await firsts.next()).value;
+  let second = (await seconds.next()).value;
+  while (first || second) {
+    const [name] = [first?.name, second?.name].filter((each) => each !== undefined).sort(compareKeys);
+    const match = {
+      name,
+      first: first?.name === name ? first : undefined,
+      second: second?.name === name ? second : undefined,
+    };
+    yield match;
+    if (match.first) first = (await firsts.next()).value;
+    if (match.second) second = (await seconds.next()).value;
+  }
+}
+
+/**
+ * Yields a key, or a folder's keys, without locks and expiring keys. Throws InputError if there is
+ * none, because a mistyped name must not look like a folder that lacks everything.
+ * @param {string} prefix
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<Item, undefined>}
+ */
+async function* permanentItems(prefix, signal) {
+  const isFolder = prefix.endsWith("/");
+  let exists = false;
+  let hasPermanent = false;
+  let cursor = "";
+  do {
+    const page = await listValues({ prefix, cursor, limit: isFolder ? KEYS_PER_PAGE : 1 }, signal);
+    for (const item of page.items) {
+      if (!isFolder && item.key !== prefix) continue;
+      exists = true;
+      if (item.expires_in || item.lease || item.lock) continue;
+      hasPermanent = true;
+      yield { ...item, name: item.key.slice(prefix.length) };
+    }
+    cursor = page.next_cursor;
+  } while (isFolder && cursor !== null);
+  if (!exists) throw new InputError(`There is no ${isFolder ? "folder" : "key"} ${quoted(prefix)}.`);
+  if (!hasPermanent) throw new InputError(`Nothing to compare in ${quoted(prefix)}: locks and expiring keys are left out.`);
+}

@@ -1,0 +1,169 @@
+// Copies or renames a key or a folder: makes a dry run, and then writes exactly its changes.
+
+import { copyKeys, ErrorResponse, readHistory } from "../api.js";
+import { risksForUndo } from "../keys/folder-risks.js";
+import { NAMED_KEYS, SHOWN_CHANGES } from "../keys/undo.js";
+import { mayWrite } from "../rights.js";
+import { count, keyCount } from "../text.js";
+import { showOutcome } from "./outcome.js";
+import { InputError, nameInSource, pairBox, quoted, tally } from "./parts.js";
+
+/** @import { Job, Kind, Preview } from "./dialog.js" */
+/** @import { Change, Pair } from "./parts.js" */
+
+/**
+ * The parameters of POST /copy.
+ * @typedef {Pair & {move?: true, mode?: string}} Query
+ */
+
+/** What can happen to a key of the target. Losses come first, so a long preview cannot hide them. */
+const EFFECTS = ["to delete", "to overwrite", "to create", "with the same value"];
+
+/**
+ * @param {Kind} kind
+ * @returns {Job}
+ */
+export function copying(kind) {
+  return {
+    kind,
+    title: `Copy a ${kind}`,
+    hint: `The copy can go to a new ${kind}, or to one that exists. You see the changes before anything is written.`,
+    sourceLabel: `From ${kind}`,
+    targetLabel: `To ${kind}`,
+    modes: kind === "folder" ? ["only_new", "overwrite", "exact"] : ["overwrite"],
+    preview: (pair, { mode }) => preview({ ...pair, ...(mode && { mode }) }),
+  };
+}
+
+/**
+ * @param {Kind} kind
+ * @returns {Job}
+ */
+export function renaming(kind) {
+  return {
+    kind,
+    title: `Rename or move a ${kind}`,
+    hint: "If programs read the old name, do not rename: copy, deploy them, and then delete. The history stays under the old name.",
+    sourceLabel: "Old name",
+    targetLabel: "New name",
+    modes: ["overwrite"],
+    preview: (pair, { mode }) => preview({ ...pair, move: true, ...(mode && { mode }) }),
+  };
+}
+
+/**
+ * @param {Query} query
+ * @returns {Promise<Preview>}
+ */
+async function preview(query) {
+  checkRights(query);
+  const planned = await dryRun(query);
+  const skipped = skippedWarning(planned.skipped ?? []);
+  // A rename also deletes each old name. The preview shows both names in one entry instead.
+  const changes = planned.changes.filter(({ action }) => !(query.move && action === "delete"));
+  if (changes.length === 0) {
+    const reason = query.mode === "only_new" ? "has all of these keys" : "is up to date";
+    return { summary: `Nothing to copy: ${quoted(query.target)} already ${reason}.`, warning: skipped };
+  }
+  const groups = EFFECTS.map((what) => ({ what, members: changes.filter((change) => effectOf(change) === what) }));
+  const shown = groups.flatMap(({ members }) => members).slice(0, SHOWN_CHANGES);
+  const counts = tally(groups.map(({ what, members }) => ({ what, number: members.length })));
+  const losesValues = changes.some((change) => change.action !== "add" && !keepsValue(change));
+  const warnings = new Set([skipped]);
+  if (query.move) warnings.add(await historyWarning(query.source));
+  if (losesValues) warnings.add(await historyWarning(query.target));
+  return {
+    summary: `Preview: ${counts}${query.move ? " Each old name is deleted." : ""}`,
+    boxes: shown.map((change) => boxFor(query, change)),
+    warning: [...warnings].join(" ").trim(),
+    write: {
+      label: writeLabel(query, planned),
+      losesValues,
+      send: async (note) => {
+        const response = await copyKeys({ ...query, if_plan: planned.plan }, note);
+        await showOutcome(query, response.revision, skippedWarning(response.skipped ?? []));
+      },
+    },
+  };
+}
+
+/**
+ * A dry run needs only the right to read, so it would succeed where the write cannot.
+ * @param {Query} query
+ */
+function checkRights({ source, target, move }) {
+  const denied = (move ? [source, target] : [target]).find((name) => !mayWrite(name));
+  if (denied !== undefined) throw new InputError(`Your token may not write ${quoted(denied)}.`);
+}
+
+/**
+ * @param {Query} query
+ * @returns {Promise<{changes: Change[], plan: string, written: number, deleted: number, skipped?: string[]}>}
+ */
+async function dryRun(query) {
+  try {
+    return await copyKeys({ ...query, dry_run: true });
+  } catch (error) {
+    if (!(error instanceof ErrorResponse)) throw error;
+    if (error.code === "unknown_path") {
+      throw new InputError("This node or its leader cannot copy or rename. It needs an upgrade to 0.12.");
+    }
+    if (error.document.reason === "differs") {
+      throw new InputError(`${error.message} Choose above what should happen to such keys.`);
+    }
+    throw error;
+  }
+}
+
+/** @param {Change} change */
+function effectOf(change) {
+  if (change.action === "add") return "to create";
+  if (change.action === "delete") return "to delete";
+  return keepsValue(change) ? "with the same value" : "to overwrite";
+}
+
+/**
+ * False if that is unknown: a long response omits values.
+ * @param {Change} change
+ */
+function keepsValue(change) {
+  if (change.value !== undefined) return change.value === change.previous_value;
+  return change.value_base64 !== undefined && change.value_base64 === change.previous_value_base64;
+}
+
+/**
+ * @param {Query} query
+ * @param {Change} change
+ */
+function boxFor(query, change) {
+  const title = query.move ? `${nameInSource(query, change.key)} → ${change.key}` : change.key;
+  return pairBox(query, change, { title, what: effectOf(change) });
+}
+
+/**
+ * @param {Query} query
+ * @param {{written: number, deleted: number}} planned
+ */
+function writeLabel({ move }, { written, deleted }) {
+  if (move) return `Rename ${keyCount(written)}`;
+  if (written === 0) return `Delete ${keyCount(deleted)}`;
+  return `Copy ${keyCount(written)}${deleted > 0 ? `, delete ${count(deleted)}` : ""}`;
+}
+
+/** @param {string[]} keys */
+function skippedWarning(keys) {
+  if (keys.length === 0) return "";
+  const named = keys.slice(0, NAMED_KEYS).map(quoted);
+  if (keys.length > named.length) named.push(`${count(keys.length - named.length)} more`);
+  return `Locks and expiring keys stay where they are: ${named.join(", ")}.`;
+}
+
+/**
+ * Empty if an undo can bring back the values of this key or folder.
+ * @param {string} name
+ */
+async function historyWarning(name) {
+  if (name.endsWith("/")) return (await risksForUndo(name)).warning;
+  const page = await readHistory(name);
+  return page.keeps_history ? "" : `No history is kept for ${quoted(name)}, so this cannot be undone.`;
+}

@@ -1,0 +1,232 @@
+// The dialog that asks for two names, and shows a job's preview. Any edit withdraws the preview, so
+// the button that writes always belongs to the names on the screen.
+
+import { changeFailure, ErrorResponse, isRequestError, isUnauthorized } from "../api.js";
+import { $, onClick, setText, showMessage } from "../dom.js";
+import { readFailure } from "../keys/messages.js";
+import { askForToken } from "../token.js";
+import { MASK } from "../values/stand-ins.js";
+import { report } from "./outcome.js";
+import { folderOf, InputError, quoted } from "./parts.js";
+import { forgetSuggestions, suggestFor } from "./suggestions.js";
+
+/** @import { Pair } from "./parts.js" */
+
+/** @typedef {"key" | "folder"} Kind */
+
+/**
+ * @typedef {object} Job
+ * @property {Kind} kind
+ * @property {string} title
+ * @property {string} hint
+ * @property {string} sourceLabel
+ * @property {string} targetLabel
+ * @property {string[]} modes The modes of POST /copy that are offered beside the default.
+ * @property {boolean} [isReadOnly]
+ * @property {(pair: Pair, options: {mode: string, signal: AbortSignal}) => Promise<Preview>} preview
+ */
+
+/**
+ * @typedef {object} Preview
+ * @property {string} summary
+ * @property {HTMLElement[]} [boxes] One element for each change.
+ * @property {string} [warning]
+ * @property {Write} [write] Absent if there is nothing to write.
+ */
+
+/** @typedef {{label: string, losesValues: boolean, send: (note: string) => Promise<void>}} Write */
+
+const dialog = /** @type {HTMLDialogElement} */ ($("pair-dialog"));
+const form = /** @type {HTMLFormElement} */ ($("pair-form"));
+const sourceField = /** @type {HTMLInputElement} */ ($("pair-source"));
+const targetField = /** @type {HTMLInputElement} */ ($("pair-target"));
+const noteField = /** @type {HTMLInputElement} */ ($("pair-note"));
+const changeList = /** @type {HTMLElement} */ ($("pair-changes"));
+const previewButton = /** @type {HTMLElement} */ ($("pair-preview"));
+const writeButton = /** @type {HTMLElement} */ ($("pair-write"));
+const modeFields = [...form.querySelectorAll("input")].filter(({ name }) => name === "mode");
+/** The header's switch is out of reach while the dialog is open, so the dialog repeats it. */
+const ownSwitch = /** @type {HTMLInputElement} */ ($("pair-secrets"));
+const headerSwitch = /** @type {HTMLInputElement} */ ($("show-secrets"));
+
+/** @type {Job} */
+let job;
+/** @type {Write | undefined} */
+let offered;
+let loading = new AbortController();
+let isWriting = false;
+
+export function startDialog() {
+  for (const field of [sourceField, targetField]) {
+    field.addEventListener("focus", () => suggestFor(field.value, job.kind));
+    field.addEventListener("input", () => suggestFor(field.value, job.kind));
+  }
+  form.addEventListener("input", withdrawPreview);
+  $("pair-modes")?.addEventListener("change", () => {
+    if (form.checkValidity()) loadPreview();
+  });
+  form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    loadPreview();
+  });
+  $("pair-write-form")?.addEventListener("submit", (event) => {
+    event.preventDefault();
+    writeOffered();
+  });
+  // This button takes the place of "Preview". A double click on that must not write.
+  writeButton.addEventListener("click", (event) => {
+    if (event.detail > 1) event.preventDefault();
+  });
+  ownSwitch.addEventListener("change", () => headerSwitch.click());
+  onClick("pair-close", () => dialog.close());
+  dialog.addEventListener("close", () => {
+    if (!dialog.open) withdrawPreview();
+  });
+}
+
+/**
+ * @param {Job} chosen
+ * @param {string} source Empty if nothing is selected.
+ */
+export function openDialog(chosen, source) {
+  if (isWriting) return report("warn", "Wait until the current change has finished.");
+  job = chosen;
+  form.reset();
+  noteField.value = "";
+  setText("pair-title", job.title);
+  setText("pair-hint", job.hint);
+  setText("pair-source-label", job.sourceLabel);
+  setText("pair-target-label", job.targetLabel);
+  setText("pair-preview", job.isReadOnly ? "Compare" : "Preview");
+  $("pair-modes")?.toggleAttribute("hidden", job.modes.length === 0);
+  for (const { value, parentElement } of modeFields) {
+    parentElement?.toggleAttribute("hidden", value !== "" && !job.modes.includes(value));
+  }
+  sourceField.value = source;
+  // The target begins in the source's parent folder, which shows that it must be a full name.
+  const parent = folderOf(source.slice(0, -1));
+  targetField.value = job.kind === "key" ? source : parent;
+  withdrawPreview();
+  forgetSuggestions();
+  dialog.showModal();
+  if (source === "") return sourceField.focus();
+  targetField.focus();
+  targetField.setSelectionRange(parent.length, targetField.value.length);
+}
+
+/**
+ * Returns the name in a field. Adds a folder's final slash, also on the screen.
+ * @param {HTMLInputElement} field
+ */
+function nameIn(field) {
+  const hasSlash = field.value.endsWith("/");
+  if (job.kind === "folder" && !hasSlash) field.value += "/";
+  if (job.kind === "key" && hasSlash) throw new InputError(`${quoted(field.value)} is a folder. Add the key's name after the slash.`);
+  return field.value;
+}
+
+function withdrawPreview() {
+  loading.abort();
+  showPreview({ summary: "" });
+}
+
+async function loadPreview() {
+  if (isWriting) return;
+  loading.abort();
+  loading = new AbortController();
+  const { signal } = loading;
+  showPreview({ summary: "Comparing…" });
+  try {
+    const pair = { source: nameIn(sourceField), target: nameIn(targetField) };
+    if (pair.source === pair.target) throw new InputError("Enter two different names.");
+    const mode = modeFields.find(({ checked }) => checked)?.value ?? "";
+    const preview = await job.preview(pair, { mode, signal });
+    if (signal.aborted) return;
+    const pressedButton = document.activeElement === previewButton;
+    showPreview(preview);
+    if (pressedButton && preview.write) changeList.focus({ preventScroll: true });
+    $("pair-warning")?.scrollIntoView({ block: "nearest" });
+    $("pair-message")?.scrollIntoView({ block: "nearest" });
+  } catch (error) {
+    if (signal.aborted) return;
+    showFailure(error, /** @type {Error} */ (error).message);
+  }
+}
+
+/** @param {Preview} preview */
+function showPreview({ summary, boxes = [], warning = "", write }) {
+  offered = write;
+  showMessage("pair-message", "none", summary);
+  setText("pair-warning", warning);
+  changeList.replaceChildren(...boxes);
+  changeList.hidden = boxes.length === 0;
+  ownSwitch.checked = headerSwitch.checked;
+  $("pair-secrets-switch")?.toggleAttribute("hidden", !ownSwitch.checked && !changeList.textContent.includes(MASK));
+  $("pair-write-form")?.toggleAttribute("hidden", !write);
+  previewButton.hidden = Boolean(write);
+  writeButton.hidden = !write;
+  writeButton.className = write?.losesValues ? "danger" : "primary";
+  setText(writeButton, write?.label ?? "");
+  setText("pair-close", job.isReadOnly ? "Close" : "Cancel");
+}
+
+async function writeOffered() {
+  if (isWriting || offered === undefined) return;
+  setWriting(true);
+  showMessage("pair-message", "none", "Writing…");
+  setText("pair-close", "Close"); // The write can no longer be cancelled.
+  try {
+    await offered.send(noteField.value.trim());
+    if (!dialog.open) return;
+    dialog.close();
+    $("pair-outcome")?.focus();
+  } catch (error) {
+    withdrawPreview();
+    previewButton.focus();
+    showFailure(error, writeFailure(error));
+  } finally {
+    setWriting(false);
+  }
+}
+
+/** @param {boolean} now */
+function setWriting(now) {
+  isWriting = now;
+  form.inert = now;
+  writeButton.ariaDisabled = String(now);
+}
+
+/** @param {unknown} error */
+function writeFailure(error) {
+  if (error instanceof ErrorResponse && error.code === "conflict") {
+    return "Nothing was written: a key has changed since the preview. Preview again.";
+  }
+  return changeFailure(error, "“Changes” shows whether it has.");
+}
+
+/**
+ * @param {unknown} error
+ * @param {string} text
+ */
+function showFailure(error, text) {
+  if (isUnauthorized(error)) return waitForToken(error);
+  if (dialog.open) showMessage("pair-message", "bad", text);
+  else report("bad", text);
+  $("pair-message")?.scrollIntoView({ block: "nearest" });
+  if (!isRequestError(error) && !(error instanceof InputError)) throw error; // Logs the bug.
+}
+
+/**
+ * Closes the dialog, because it covers the token's field. It returns when a token is entered.
+ * @param {unknown} error
+ */
+function waitForToken(error) {
+  const resume = () => {
+    report("none", "");
+    dialog.showModal();
+    loadPreview();
+  };
+  dialog.close();
+  report("bad", readFailure(error, "pair", resume));
+  askForToken();
+}

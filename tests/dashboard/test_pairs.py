@@ -1,0 +1,266 @@
+"""Copying, renaming and comparing keys and folders. One real node serves all tests."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+import pytest_twisted
+
+from tests.dashboard.browser import Browser
+from tests.dashboard.held_responses import Requests
+from tests.dashboard.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.real_node import MARKUP, TOKEN, new_token, open_view, send, until_diff
+from tests.support.cluster import Node
+
+SHOP = {"host": "db-1", "legacy": "on", "pool": "10"}
+STAGING = {"banner": MARKUP, "host": "db-2", "pool": "10"}
+
+
+@pytest.fixture
+def node(shared_node: Node) -> Node:
+    """The node with a history and two folders. All keys of these tests begin with "s"."""
+    send(shared_node, "DELETE", "/kv?prefix=s")
+    send(shared_node, "PUT", "/history-rules?prefix=")
+    apply(shared_node, "shop/", SHOP)
+    apply(shared_node, "staging/", STAGING)
+    return shared_node
+
+
+def apply(node: Node, folder: str, values: dict[str, str]) -> None:
+    body = json.dumps({"values": values}).encode()
+    send(node, "POST", f"/apply?prefix={folder}", body, Content_Type="application/json")
+
+
+def values_in(node: Node, folder: str) -> dict[str, str]:
+    items = send(node, "GET", f"/kv?prefix={folder}")["items"]
+    return {item["key"].removeprefix(folder): item["value"] for item in items}
+
+
+async def open_keys(browser: Browser, node: Node, token: str = TOKEN) -> KeysPage:
+    keys = await open_view(browser, node, "keys", token)
+    await keys.page.until(f"document.querySelector('.named-token') !== null && {FOLLOWING}")
+    return keys
+
+
+async def begin(browser: Browser, node: Node, job: str, source: str = "staging/") -> KeysPage:
+    """Select a key or a folder, and press the button of a job."""
+    keys = await open_keys(browser, node)
+    if source.endswith("/"):
+        await keys.open_folder(source)
+        await keys.page.click(f"folder-{job}")
+    else:
+        await keys.select(source)
+        await keys.page.click(f"key-{job}")
+    return keys
+
+
+async def preview(keys: KeysPage, target: str, expected: str = "Preview: ") -> None:
+    await keys.page.fill("pair-target", target)
+    await keys.page.press("Enter")
+    await keys.page.until_text("pair-message", expected)
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_key_is_renamed_by_keyboard_and_taken_back(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "rename", "shop/pool")
+    page = keys.page
+    await page.type("size")
+    await page.press("Enter")
+    await page.until_text("pair-changes", "shop/pool → shop/size")
+    assert values_in(node, "shop/") == SHOP
+    for expected in ("mode-stop", "pair-changes", "pair-note"):
+        await page.press("Tab")
+        assert await page.focused() == expected
+    await page.type("a clearer name")
+    await page.press("Enter")
+    await keys.message("Renamed “shop/pool” to “shop/size”", "pair-outcome")
+    await page.until_text("value-title", "shop/size")
+    await page.until_text("last-change", "a clearer name")
+    assert values_in(node, "shop/") == {"host": "db-1", "legacy": "on", "size": "10"}
+    await page.press("Tab")
+    await page.press("Enter")
+    await keys.answer("yes")
+    await page.until_text("value-title", "shop/pool")
+    assert values_in(node, "shop/") == SHOP
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_renamed_folder_leaves_its_expiring_keys(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/staging/alive?ttl=1h", b"v")
+    send(node, "PUT", "/kv/sandbox/pool", b"10")
+    keys = await begin(browser, node, "rename")
+    await preview(keys, "sandbox", "2 to create, 1 with the same value.")
+    assert "“staging/alive”" in await keys.page.text("pair-warning")
+    assert MARKUP in await keys.page.text("pair-changes")
+    assert "“staging/alive”" in await keys.click("pair-write", "Renamed", "pair-outcome")
+    assert values_in(node, "sandbox/") == STAGING
+    assert values_in(node, "staging/") == {"alive": "v"}
+
+
+@pytest.mark.parametrize(
+    ("mode", "summary", "result"),
+    [
+        ("only-new", "1 to create.", STAGING | SHOP),
+        ("overwrite", "1 to overwrite, 1 to create.", SHOP | STAGING),
+        ("exact", "1 to delete, 1 to overwrite, 1 to create.", STAGING),
+    ],
+)
+@pytest_twisted.ensureDeferred
+async def test_other_values_need_a_choice(
+    node: Node, browser: Browser, mode: str, summary: str, result: dict[str, str]
+) -> None:
+    keys = await begin(browser, node, "copy")
+    keys.page.expect_errors("status of 409")
+    await preview(keys, "shop/", "Choose above")
+    assert not await keys.is_visible("pair-write")
+    await keys.click(f"mode-{mode}", f"Preview: {summary}", "pair-message")
+    await keys.click("pair-write", "Copied", "pair-outcome")
+    assert values_in(node, "shop/") == result
+    assert values_in(node, "staging/") == STAGING
+    await keys.page.click("folder-copy")
+    assert await keys.page.evaluate("document.getElementById('mode-stop').checked")
+
+
+@pytest_twisted.ensureDeferred
+async def test_only_the_shown_changes_are_written(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "copy")
+    keys.page.expect_errors("status of 409")
+    await preview(keys, "sandbox/")
+    await keys.page.click_on("document.getElementById('pair-write')", count=2)
+    send(node, "PUT", "/kv/staging/pool", b"20")
+    await keys.click("pair-write", "Nothing was written", "pair-message")
+    assert values_in(node, "sandbox/") == {}
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_edit_withdraws_the_preview_even_if_that_is_late(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "copy")
+    await preview(keys, "sandbox/")
+    await keys.page.type("a")
+    assert not await keys.is_visible("pair-write")
+    requests = await Requests.intercept(keys)
+    await requests.hold("method === 'POST'")
+    await keys.page.press("Enter")
+    await requests.until_held()
+    await keys.page.type("b")
+    await requests.release()
+    assert not await keys.is_visible("pair-write")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_lost_response_and_an_older_node_are_explained(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "copy")
+    requests = await Requests.intercept(keys)
+    await preview(keys, "sandbox/")
+    await requests.replace("path.includes('if_plan') ? new Response('', {status: 502}) : null")
+    await keys.page.click("pair-write")
+    await keys.page.until_text("pair-message", "may have taken effect")
+    await keys.click("pair-preview", "Nothing to copy", "pair-message")
+    await requests.replace("method === 'POST' ? Response.json({code: 'unknown_path'}, {status: 404}) : null")
+    await preview(keys, "spare/", "needs an upgrade")
+
+
+@pytest_twisted.ensureDeferred
+async def test_no_undo_is_offered_without_a_history(node: Node, browser: Browser) -> None:
+    send(node, "DELETE", "/history-rules?prefix=")
+    keys = await begin(browser, node, "rename")
+    keys.page.expect_errors("status of 4")
+    await preview(keys, "sandbox/")
+    assert "cannot be undone" in await keys.page.text("pair-warning")
+    assert "rename again" in await keys.click("pair-write", "Renamed", "pair-outcome")
+    assert not await keys.is_visible("pair-undo")
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_undo_warns_if_it_would_only_delete_the_new_name(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "rename", "shop/pool")
+    keys.page.expect_errors("status of 409")
+    await preview(keys, "shop/size")
+    await keys.click("pair-write", "Renamed", "pair-outcome")
+    send(node, "PUT", "/kv/shop/pool", b"20")
+    await keys.page.click("pair-undo")
+    await keys.page.until_text("question-warning", "the only copy")
+
+
+@pytest.mark.parametrize("job", ["copy", "compare"])
+@pytest.mark.parametrize(("source", "target"), [("shop/password", "shop/host"), ("shop/", "secrets/")])
+@pytest_twisted.ensureDeferred
+async def test_either_name_masks_a_value(node: Node, browser: Browser, job: str, source: str, target: str) -> None:
+    send(node, "PUT", "/kv/shop/password", b"db-secret")
+    send(node, "PUT", "/kv/secrets/host", b"db-secret")
+    keys = await begin(browser, node, job, source)
+    await keys.page.fill("pair-target", target)
+    await keys.page.click("mode-overwrite" if job == "copy" else "pair-preview")
+    await keys.page.until_text("pair-changes", "••••")
+    assert "db-" not in await keys.page.text("pair-changes")
+    await keys.page.click("pair-secrets")
+    await keys.page.until_text("pair-changes", "db-secret")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_read_only_token_can_only_compare(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/staging/alive?ttl=1h", b"v")
+    keys = await open_keys(browser, node, new_token(node, name="reader", read_only=True))
+    await keys.select("shop/host")
+    buttons = "[...document.querySelectorAll(':is(.folder-jobs, .key-jobs) button')]"
+    offered = await keys.page.evaluate(f"{buttons}.filter((one) => one.checkVisibility()).map((one) => one.id)")
+    assert offered == ["folder-compare", "key-compare"]
+    await keys.tree_loaded()
+    await keys.page.click("folder-compare")
+    await preview(keys, "staging", "1 key equal, 1 different, 1 only in shop/, 1 only in staging/.")
+    await until_diff(keys.page, "pair-changes", "", MARKUP, "db-1", "db-2", "on", "")
+    await preview(keys, "stage", "There is no folder “stage/”.")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_token_copies_from_a_prefix_that_it_only_reads(node: Node, browser: Browser) -> None:
+    token = new_token(node, name="promoter", prefixes=["sandbox/"], read_prefixes=["staging/", "shop/"])
+    keys = await open_keys(browser, node, token)
+    await keys.select("staging/host")
+    await keys.tree_loaded()
+    assert not await keys.is_visible("key-rename")
+    assert not await keys.is_visible("folder-rename")
+    await keys.page.click("folder-copy")
+    await preview(keys, "shop/", "Your token may not write “shop/”.")
+    await preview(keys, "sandbox/")
+    await keys.click("pair-write", "Copied", "pair-outcome")
+    assert values_in(node, "sandbox/") == STAGING
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_dialog_returns_once_a_token_is_entered(node: Node, browser: Browser) -> None:
+    keys = await open_view(browser, node, "keys", token="")
+    keys.page.expect_errors("status of 401")
+    await keys.page.click("folder-copy")
+    await keys.page.type("staging")
+    await keys.page.fill("pair-target", "sandbox")
+    await keys.click("pair-preview", "This needs your token", "pair-outcome")
+    assert await keys.page.focused() == "token"
+    await keys.enter_token(TOKEN)
+    await keys.message("Preview: 3 to create.", "pair-message")
+
+
+@pytest_twisted.ensureDeferred
+async def test_keys_are_compared_by_their_bytes_and_flags(node: Node, browser: Browser) -> None:
+    for name, value in {"one": b"\xff", "same": b"\xff", "other": b"\xfe"}.items():
+        send(node, "PUT", f"/kv/s/{name}", value)
+    keys = await begin(browser, node, "compare", "s/one")
+    await preview(keys, "s/same", "The keys are equal.")
+    await preview(keys, "s/other", "The keys differ.")
+    send(node, "PUT", "/v1/kv/s/same?flags=7", b"\xff")
+    await preview(keys, "s/same", "The keys differ.")
+    assert "The flags differ: 0 and 7." in await keys.page.text("pair-changes")
+    await preview(keys, "s/sam", "There is no key “s/sam”.")
+    await preview(keys, "shop/", "is a folder")
+
+
+@pytest_twisted.ensureDeferred
+async def test_large_folders_are_compared_in_full_on_a_phone(node: Node, browser: Browser) -> None:
+    apply(node, "staging/", {f"{number:0100}": "v" for number in range(1500)})
+    apply(node, "shop/", {f"{number:0100}": "v" for number in range(200, 1501)})
+    keys = await begin(browser, node, "compare")
+    await keys.page.resize(320, 568)
+    await preview(keys, "shop/", "1,300 keys equal, 200 only in staging/, 1 only in shop/. Only the first 100")
+    for box in ("document.documentElement", "document.getElementById('pair-dialog')"):
+        assert await keys.page.evaluate(f"{box}.scrollWidth <= {box}.clientWidth")
