@@ -31,6 +31,8 @@ class NodeInstruments:
     """A snapshot was saved. The arguments are its size in bytes and the seconds spent."""
     fsync: Callable[[float], None] = _ignore
     """Syncing the log to disk took this many seconds."""
+    file_damaged: Callable[[], None] = _ignore
+    """The snapshot or a segment of the log was found to be damaged."""
 
 
 @define

@@ -10,6 +10,14 @@ log begins a new segment. It is always written *after* the data that it describe
 each of its numbers is a lower bound. An outdated file may therefore miss a loss, but never raises a
 false alarm. The file is outdated after a crash, and after minicloud 0.2, which does not update it,
 has run on the folder.
+
+So a node cannot notice these losses by itself:
+
+- The end of the newest segment is damaged after a crash or a power loss. That looks like a torn write.
+- After a crash or a power loss, ``hard_state`` is replaced by an older copy, which was made since the
+  node last started, and the log has no entry from a later term.
+- The same happens after a clean stop, but the disk was too full to update this file.
+- This file is lost, too, or the whole folder is replaced by an older copy.
 """
 
 from __future__ import annotations

@@ -35,6 +35,10 @@ class Garbage:
         """Return the number of files that are left."""
         return len(self._paths)
 
+    def __contains__(self, path: str) -> bool:
+        """Return whether that file has yet to be removed."""
+        return path in self._paths
+
     def add(self, path: str) -> None:
         """Add a file to be removed."""
         self._paths.append(path)

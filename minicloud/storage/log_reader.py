@@ -73,8 +73,9 @@ class LogContent:
 def read_log(files: Files, snapshot: SnapshotMeta | None) -> LogContent:
     """Read and check all segments in use.
 
-    Args: files: the data folder. snapshot: the newest durable snapshot. No entry may be missing
-    between it and the log.
+    Args:
+        files: the data folder.
+        snapshot: the newest durable snapshot. No entry may be missing between it and the log.
 
     Raises:
         Damaged: data that was on disk is missing or differs from what was written.

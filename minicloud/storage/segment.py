@@ -180,13 +180,47 @@ def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
         data = file.read(0, _HEADER_READ_BYTES)
     finally:
         file.close()
-    version = 1 if data.startswith(magic(_KIND, 1)) else LOG_VERSION
+    version = _version_of(data)
     start = check_magic(data, _KIND, files.describe(path), version)
     payload = parse_frame(data, start, number, start)
     if isinstance(payload, BadFrame):
         raise Damaged(files.describe(path), start, payload.reason)
     header = msgspec.json.decode(payload, type=SegmentHeader)
     return evolve(header, version=version), start + HEADER_BYTES + len(payload)
+
+
+def _version_of(start: bytes) -> int:
+    return 1 if start.startswith(magic(_KIND, 1)) else LOG_VERSION
+
+
+class SegmentChecker:
+    """Checks the bytes of a segment that are valid now. They arrive in order, in pieces."""
+
+    def __init__(self, segment: Segment) -> None:
+        self._segment = evolve(segment)  # a copy, because the segment may grow
+        self._pending = bytearray()
+        self._offset = 0
+        """The position of ``_pending`` in the file."""
+
+    def feed(self, data: bytes) -> None:
+        """Check the next piece. The first must hold the first line. Raises Damaged or UnsupportedFormat."""
+        segment = self._segment
+        position = 0 if self._offset else check_magic(data, _KIND, segment.path, _version_of(data))
+        self._pending += data
+        while True:
+            found = parse_frame(self._pending, position, segment.number, self._offset + position)
+            if isinstance(found, BadFrame):
+                break
+            position += HEADER_BYTES + len(found)
+        self._offset += position
+        del self._pending[:position]
+        if not found.is_short:
+            raise Damaged(segment.path, self._offset, found.reason)
+
+    def finish(self) -> None:
+        """End the input. Raises Damaged if a record is missing or incomplete."""
+        if self._offset != self._segment.size:
+            raise Damaged(self._segment.path, self._offset, "it is cut short")
 
 
 def read_older_segment(files: Files, number: int, start: int, size: int) -> SegmentContent:

@@ -28,6 +28,7 @@ from tests.bench import (
     services,
     settings,
     streams,
+    verifying,
 )
 from tests.bench.load import Missing
 from tests.bench.run import BenchmarkRun
@@ -56,6 +57,7 @@ PARTS = {
     "full-history": growth.measure_full_history,
     "ageing": growth.measure_ageing,
     "recovery": growth.measure_recovery,
+    "verify": verifying.measure_verify,
     "routes": routes.measure_routes,
 }
 

@@ -6,14 +6,17 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import pytest_twisted
 
+from minicloud.kv.commands import Put
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.cluster_page import LIVE, STALE, click_on_card
 from tests.dashboard.real_cluster import open_dashboard, traffic
 from tests.dashboard.stopwatch import Stopwatch, assert_shown_in_time
-from tests.support.cluster import NAMES, Cluster, wait_for
+from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
+from tests.support.odd_nodes import write_on_one_node
 
 BANNER = "document.getElementById('banner-title').textContent"
 
@@ -170,3 +173,13 @@ async def test_writes_to_the_leader_appear_in_the_plots_of_a_follower(browser: B
     sizes = "[...document.querySelectorAll('.resources dd')].map((one) => one.textContent)"
     await page.until(f"{sizes}.slice(-2).every((size) => size.endsWith('B'))")
     assert page.console == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_different_data_is_shown(browser: Browser, tmp_path: Path) -> None:
+    with cluster_in(tmp_path) as cluster:
+        write_on_one_node(cluster, "node3", Put("color", b"blue"))
+        page = await open_dashboard(browser, cluster, "node1")
+        cluster.members["node1"].succeed("POST", "/raft/verify")
+        await page.until(f"{BANNER} === 'Different data'")
+        await page.until_text("banner-text", "node3 agrees with no other node")

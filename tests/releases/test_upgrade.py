@@ -262,3 +262,27 @@ def test_locks_work_throughout_an_upgrade_and_leases_wait_for_its_end(source_of,
         with Client(first.url) as kv, kv.lock("job"):
             assert kv.item("job").document["lock"]
         assert_no_node_was_rebuilt(cluster)
+
+
+def test_a_mixed_cluster_serves_while_it_is_verified_and_0_11_opens_a_verified_folder(source_of, tmp_path):
+    old = {"PYTHONPATH": str(source_of("0.11"))}
+    with (
+        cluster_of(tmp_path, **old, **SNAPSHOTS) as cluster,
+        load_on(cluster, count=1) as load,
+        Client(cluster.members["node1"].url, timeout_s=TIMEOUT_S) as kv,
+    ):
+        with pytest.raises(ClientError, match=r"needs minicloud 0\.12"):
+            kv.verify()
+        restart(cluster, load, "node1")
+        assert [each.result for each in kv.verify().members] == ["unknown"] * 3
+        restart(cluster, load, "node2")
+        assert [each.result for each in kv.verify().members] == ["ok", "ok", "unknown"]
+        restart(cluster, load, "node3")
+        written = load.finish().written
+        assert [each.result for each in kv.verify().members] == ["ok"] * 3
+        cluster.kill(*NAMES)  # with the marker at the end of each log
+        for node in cluster.members.values():
+            node.start(**old)
+        cluster.wait_ready()
+        assert_nothing_lost(cluster, written)
+        assert_no_node_was_rebuilt(cluster)

@@ -19,12 +19,19 @@ class Disk:
         """Called when the process is killed during an operation."""
         self.sync_s = 0.0
         """Duration of a sync."""
+        self.damaged_paths: set[str] = set()
+        """The files that :meth:`rot` has changed."""
         self._operations_until_crash: int | None = None
         self.files.before_step = self._before_step
 
     def crash_after(self, operations: int) -> None:
         """Kill the process instead of carrying out one of its next file operations."""
         self._operations_until_crash = operations
+
+    def rot(self, path: str, offset: int, mask: int = 0xFF) -> None:
+        """Flip bits in a file, which the node may then report as damaged."""
+        self.damaged_paths.add(path)
+        self.files.flip(path, offset, mask)
 
     def heal(self) -> None:
         """End all faults."""

@@ -1,7 +1,7 @@
 """Decides when a node takes a *clean-up*: an extra snapshot that removes the whole old log from disk.
 
 A clean-up follows when the disk is filling up, when the store has shrunk, after a burst of writes,
-and after a Forget, which is the command that erases old values for good.
+when the log is damaged, and after a Forget, which is the command that erases old values for good.
 """
 
 from __future__ import annotations
@@ -29,6 +29,9 @@ FORGET_S = 5.0
 """After a Forget, a node waits this long before it clears its disk, and again between two attempts.
 The delay gives followers time to fetch the entries, and lets several Forgets share one snapshot.
 """
+
+REPAIR_S = 1.0
+"""Time between two attempts to get rid of a damaged segment."""
 
 
 class _Phase(Enum):
@@ -64,6 +67,8 @@ class CleanUps:
         """Since when the store has been much smaller than ``_largest_bytes``, if it is."""
         self._clear_forgotten_at_s: float | None = None
         """When to next try to remove forgotten values from the disk, if there are any."""
+        self._repair_at_s = 0.0
+        """When the next attempt to get rid of a damaged segment may begin."""
 
     # The phases
 
@@ -121,6 +126,15 @@ class CleanUps:
         elif now >= self._shrunk_since_s + SETTLE_S:
             self._largest_bytes = size_bytes
             self.request()
+
+    def replace_damaged_log(self, now: float) -> None:
+        """Keep cleaning up until the log has no damaged segment. No snapshot may be under way."""
+        scrubber = self._storage.scrubber
+        if scrubber.is_log_damaged and now >= self._repair_at_s:
+            self._repair_at_s = now + REPAIR_S
+            self._guard(self._storage.drop_covered_log)
+            if scrubber.is_log_damaged:
+                self.request()
 
     def clear_forgotten(self, index: int, now: float) -> None:
         """Keep cleaning up until no file has data from before the Forget at ``index``.

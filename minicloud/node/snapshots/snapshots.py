@@ -138,7 +138,7 @@ class SnapshotTaker:
     def tick(self, store: Store) -> bool:
         """Do the periodic work that frees disk space, even while nothing is written.
 
-        Return whether a clean-up is ready, and only waits for :meth:`begin_if_due`.
+        Return whether a clean-up or a repair is ready, and only waits for :meth:`begin_if_due`.
         """
         if self._storage.has_garbage:
             self._guard(self._storage.sync)  # a sync also deletes obsolete files
@@ -148,8 +148,9 @@ class SnapshotTaker:
         self._erase_forgotten(store, now)
         if self.is_writing or now < self._not_before_s:
             return False
+        self._clean_ups.replace_damaged_log(now)
         self._clean_ups.prepare(store)
-        return self._clean_ups.can_begin(store)
+        return self._clean_ups.can_begin(store) or self._storage.is_snapshot_damaged
 
     def _adapt_to_load(self, store: Store, now: float) -> None:
         """While there are few writes, speed up the unfinished snapshot, or clean up after a burst."""

@@ -278,3 +278,56 @@ tests:
         eval_time: 1m
         exp_samples:
           - {labels: 'ALERTS{alertname="MinicloudMixedVersions", alertstate="pending", severity="warning", job="minicloud"}', value: 1}
+
+  - name: hashes of another entry, version or cluster are not compared
+    interval: 1m
+    input_series:
+      - {series: 'kv_data_hash{job="minicloud", instance="node1:9001", cluster_id="c", version="0.12.0", verification="a"}', values: '7x5'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node2:9001", cluster_id="c", version="0.12.0", verification="a"}', values: '7x5'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node3:9001", cluster_id="c", version="0.12.0", verification="b"}', values: '8x5'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node4:9001", cluster_id="c", version="0.13.0", verification="a"}', values: '9x5'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node5:9001", cluster_id="d", version="0.12.0", verification="a"}', values: '6x5'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname=~"MinicloudDifferentData"}', eval_time: 3m, exp_samples: []}
+
+  - name: a node differs, finishes the next verification late, and is then repaired
+    interval: 1m
+    input_series:
+      - {series: 'kv_data_hash{job="minicloud", instance="node1:9001", cluster_id="c", version="0.12.0", verification="a"}', values: '7x2 stale'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node2:9001", cluster_id="c", version="0.12.0", verification="a"}', values: '8x4 stale'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node1:9001", cluster_id="c", version="0.12.0", verification="b"}', values: '_x3 5x6 stale'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node2:9001", cluster_id="c", version="0.12.0", verification="b"}', values: '_x5 6x4 stale'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node1:9001", cluster_id="c", version="0.12.0", verification="c"}', values: '_x10 4x9'}
+      - {series: 'kv_data_hash{job="minicloud", instance="node2:9001", cluster_id="c", version="0.12.0", verification="c"}', values: '_x10 4x9'}
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"MinicloudDifferentData"}
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudDifferentData", alertstate="firing", job="minicloud", severity="critical"}', value: 1}
+      - expr: ALERTS{alertname=~"MinicloudDifferentData"}
+        eval_time: 4m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudDifferentData", alertstate="firing", job="minicloud", severity="critical"}', value: 1}
+      - expr: ALERTS{alertname=~"MinicloudDifferentData"}
+        eval_time: 9m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudDifferentData", alertstate="firing", job="minicloud", severity="critical"}', value: 1}
+      - {expr: 'ALERTS{alertname=~"MinicloudDifferentData"}', eval_time: 15m, exp_samples: []}
+
+  - name: one node replaces a damaged file at once, and another cannot
+    interval: 1m
+    input_series:
+      - {series: 'storage_damaged_files_total{job="minicloud", instance="node1:9001"}', values: '0x4 1x70'}
+      - {series: 'storage_damaged_files_total{job="minicloud", instance="node2:9001"}', values: '0x4 1x70'}
+      - {series: 'minicloud_trouble{job="minicloud", instance="node2:9001", code="damaged_file"}', values: '_x5 1x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname=~"MinicloudDamagedFile|MinicloudNodeTrouble"}', eval_time: 3m, exp_samples: []}
+      - expr: ALERTS{alertname=~"MinicloudDamagedFile|MinicloudNodeTrouble"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudDamagedFile", alertstate="firing", job="minicloud", severity="warning", instance="node1:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudDamagedFile", alertstate="firing", job="minicloud", severity="warning", instance="node2:9001"}', value: 1}
+      - expr: ALERTS{alertname=~"MinicloudDamagedFile|MinicloudNodeTrouble"}
+        eval_time: 70m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudDamagedFile", alertstate="firing", job="minicloud", severity="warning", instance="node2:9001"}', value: 1}

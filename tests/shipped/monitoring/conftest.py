@@ -20,4 +20,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
         for name in ("node2", "node3"):
             cluster.add(name, join_url=f"http://127.0.0.1:{first.http_port}", **settings).start().wait_ready()
         send_requests(cluster.up)
+        first.succeed("POST", "/raft/verify")
+        for node in cluster.up:
+            node.wait_until(lambda node=node: node.status()["verifications"], "it has verified its data")
         yield cluster.up

@@ -23,6 +23,7 @@ from tests.sim.invariants.promises import Promises
 from tests.sim.invariants.results import Results
 from tests.sim.invariants.saved_first import SavedFirst
 from tests.sim.invariants.state_machine_safety import StateMachineSafety
+from tests.sim.invariants.verifications import Verifications
 
 if TYPE_CHECKING:
     from minicloud.raft.messages import Message
@@ -38,6 +39,7 @@ class Invariants:
         self.election_safety = ElectionSafety()
         self.commit_safety = CommitSafety()
         self.state_machine_safety = StateMachineSafety()
+        self.verifications = Verifications()
         self._promises = Promises()
         self._saved_first = SavedFirst()
         self._one_vote = OneVote()
@@ -83,6 +85,7 @@ class Invariants:
             process.fingerprint = fingerprint
             for invariant in self._each:
                 invariant.after(process)
+        self.verifications.after(process)
 
     def sending(self, process: Process, to: str, message: Message) -> None:
         """Check a message before it is sent. Raises Violation."""

@@ -103,6 +103,19 @@ def snapshot_forgets_versions(patcher: Patcher) -> None:
     patcher.set(StoreBuilder, "finish", finish)
 
 
+@bug("One node skips one write.")
+def one_node_skips_a_write(patcher: Patcher) -> None:
+    original = Driver._apply_one
+
+    def apply_one(driver, store, entry):
+        if driver.raft.node_id == "n2" and len(store) == 2 and "skipped" not in vars(driver):
+            driver.skipped = entry
+            return store.skip(entry.index)
+        return original(store, entry)
+
+    patcher.set(Driver, "_apply_one", apply_one)
+
+
 # Outcomes
 
 

@@ -22,7 +22,7 @@ from tests.sim.planted import (
     watches,
 )
 from tests.sim.planted.patcher import PlantedBug
-from tests.sim.scenarios import calling, expiring, reading
+from tests.sim.scenarios import calling, expiring, reading, verifying
 
 BUGS: dict[str, PlantedBug] = {}
 """By name, in the order of the modules."""
@@ -244,6 +244,7 @@ RARE: dict[str, Callable[[], None]] = {
     "removed_leader_confirms_a_read": reading.read_beside_a_leader_that_removes_itself,
     "follower_reads_before_the_first_commit": reading.read_before_the_no_op,
     "read_joins_an_earlier_request": reading.read_behind_a_request_under_way,
+    "one_node_skips_a_write": verifying.write_and_wait_for_a_verification,
     "watch_reconnects_at_once": calling.mirror_while_all_ports_are_closed,
     "client_stays_with_a_silent_server": calling.read_while_a_node_hangs,
     "holder_outstays_its_ttl": calling.hold_leases_while_cut_off,

@@ -144,3 +144,10 @@ def test_a_fork_is_caught_after_the_mistake_that_leads_to_it(name, kinds):
     with BUGS[name].planted():
         assert run_plan(plan).violation == CAUGHT[name][1]
     assert run_plan(plan).violation == ""
+
+
+def test_the_nodes_themselves_find_a_skipped_write():
+    name = "one_node_skips_a_write"
+    RARE[name]()
+    with BUGS[name].planted(), pytest.raises(AssertionError, match=r"verification finds no difference.*different keys"):
+        RARE[name]()

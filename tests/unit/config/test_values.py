@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from minicloud.common.addresses import Address
-from minicloud.config import Settings, TlsSettings
+from minicloud.config import ConfigError, Settings, TlsSettings, load_settings
 
 
 def test_two_keys_are_enough_and_the_others_have_the_specified_defaults(load) -> None:
@@ -214,3 +214,17 @@ class TestEnvironment:
             "MINICLOUD_PEERS_PORT": "tcp://10.0.0.2:9001",
         }
         assert load(environ=environ) == load()
+
+
+@pytest.mark.parametrize(
+    ("text", "expected_ms"),
+    [("", 3_600_000), ("30m", 1_800_000), ("5000", 5000), ("off", 0), ("0", 0), ("60", None), ("on", None)],
+)
+def test_the_interval_of_verifications_is_a_time_or_off(tmp_path, text, expected_ms):
+    path = tmp_path / "node.yaml"
+    path.write_text(f"node_id: n\nlisten_addr: 127.0.0.1:9001\nverify_interval_ms: {text}\n", encoding="utf-8")
+    if expected_ms is None:
+        with pytest.raises(ConfigError, match="off or a time from 1s to 720h"):
+            load_settings(path, {})
+    else:
+        assert load_settings(path, {}).verify_interval_ms == expected_ms

@@ -207,6 +207,7 @@ CASES = {
     "POST /raft/join": [RightsCase("admin", "/raft/join", b'{"node_id":"new","raft_addr":"10.0.0.7:9011"}', JSON)],
     "POST /raft/remove": [RightsCase("admin", "/raft/remove", b'{"node_id":"n3"}', JSON)],
     "POST /raft/transfer": [RightsCase("admin", "/raft/transfer", b"{}", JSON)],
+    "POST /raft/verify": [RightsCase("admin", "/raft/verify", b"", JSON)],
     "POST /cluster/dismiss": [RightsCase("admin", "/cluster/dismiss", b'{"cluster_id":"retired"}', JSON)],
     "GET /debug": [RightsCase("admin", "/debug")],
     "GET /tokens": [RightsCase("admin", "/tokens")],

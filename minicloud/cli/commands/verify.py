@@ -1,0 +1,83 @@
+"""The command ``verify``, which compares the nodes' data and checks their files."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+from attrs import asdict
+
+from minicloud.cli import exits
+from minicloud.cli.display import output
+from minicloud.cli.group import cli
+from minicloud.cli.invocation import Invocation, with_invocation
+from minicloud.cli.options import duration
+from minicloud.cli.reactor_thread import wait
+from minicloud.common.shipped import installed_guide
+from minicloud.common.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client import VerifyResult
+
+
+@cli.command(short_help="Compare the nodes' data, and check their files.")
+@click.option(
+    "--wait",
+    "wait_s",
+    type=duration("1s", "24h"),
+    default=120.0,
+    metavar="TIME",
+    help="How long to wait for the results. A member that is down gets at most 10s.  [default: 2m]",
+)
+@with_invocation
+def verify(ctl: Invocation, wait_s: float) -> int:
+    """Compare the data of all members, and let each read its snapshot and its log again. By default, they also do this every hour.
+
+    Each member is "ok", "differs", "damaged" or "unknown". A node replaces damaged files from its memory. Different data is only reported.
+
+    The exit status is 4 for a difference or damage, or else 5 if a member is unknown. This needs the administrator's token.
+
+    \b
+    cloudctl verify
+    cloudctl verify --wait 10m -o json
+    """
+    result = _verify_with_progress(ctl, wait_s)
+    if not result.has_stored:
+        ctl.write(asdict(result), "Nothing to verify: this cluster has never stored anything.")
+        return exits.OK
+    ctl.write(asdict(result), "\n".join(printable(f"{each.node_id}: {each.result}") for each in result.members))
+    if ctl.options.output != "json":
+        _explain(result)
+    results = {each.result for each in result.members}
+    if results & {"differs", "damaged"}:
+        return exits.CONFLICT
+    return exits.OK if results == {"ok"} else exits.UNAVAILABLE
+
+
+def _verify_with_progress(ctl: Invocation, wait_s: float) -> VerifyResult:
+    fraction = 0.0
+    text = ""
+
+    def note_progress(finished: int, total: int) -> None:
+        nonlocal fraction, text
+        fraction = finished / max(1, total)
+        text = f"{finished} of {total} members"
+
+    verifying = ctl.client.verify(wait=wait_s, on_progress=note_progress)
+    with output.progress() as show:
+        return wait(verifying, meanwhile=lambda: show("verifying", fraction, text))
+
+
+def _explain(result: VerifyResult) -> None:
+    from minicloud.verdict import GUIDES
+
+    for each in result.members:
+        if each.detail:
+            output.write_message(printable(f"About {each.node_id}: {each.detail}"))
+    if any(each.result == "damaged" for each in result.members):
+        output.write_message(
+            "A node replaces damaged files from its memory. Check its disk, "
+            "and restart no node until cloudctl status --check passes."
+        )
+    if result.difference:
+        output.write_message(printable(f"{result.difference} See {installed_guide(GUIDES['different_data'])}"))

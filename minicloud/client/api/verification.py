@@ -1,0 +1,165 @@
+"""Asks the cluster to verify its data, and collects each member's result from its status."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+
+from attrs import evolve
+
+from minicloud.client import responses
+from minicloud.client.errors import OutcomeUnknown, Unavailable
+from minicloud.client.requests import JSON_HEADERS, ClientRequest
+from minicloud.client.results import NodeReport, VerifiedMember, VerifyResult
+from minicloud.client.transports.interface import NodeResponse, Transport
+from minicloud.verdict import ClusterHealth, Observed, replicas
+from minicloud.verdict.observed import ReportedVerification
+
+POLL_S = 0.25
+
+DOWN_S = 10.0
+"""How long we wait for a member that is down or sends no status. That is enough for a restart."""
+
+_BEGIN = ClientRequest(
+    "POST", "/raft/verify", JSON_HEADERS, b"", writes=True, waits=True, is_idempotent=True, needs="0.12"
+)
+
+
+class Verification:
+    """One call of a client's ``verify``."""
+
+    def __init__(
+        self,
+        send: Callable[[ClientRequest], Awaitable[NodeResponse]],
+        status: Callable[[], Awaitable[list[NodeReport]]],
+        transport: Transport,
+    ) -> None:
+        self._send = send
+        self._status = status
+        self._transport = transport
+        self._members: dict[str, Observed] = {}
+        """Each member's last known status, with all the results that it has shown during this call."""
+        self._down_since: dict[str, float] = {}
+
+    async def run(self, wait_s: float, on_progress: Callable[[int, int], object] | None) -> VerifyResult:
+        """Begin a verification, and wait up to ``wait_s`` for the results."""
+        deadline = self._transport.now() + wait_s
+        after = await self._begin()
+        if after is None:
+            return VerifyResult(has_stored=False, members=())
+        repeated_index = 0
+        self._update(await self._status(), after)
+        while not self._is_complete() and self._transport.now() < deadline:
+            if on_progress is not None:
+                on_progress(sum(bool(_results(node)) for node in self._members.values()), len(self._members))
+            await self._transport.pause(POLL_S)
+            with suppress(Unavailable, OutcomeUnknown):  # An outage must not hide what we know by now.
+                if (missed_index := self._missed_index()) > repeated_index:
+                    repeated_index = missed_index
+                    await self._begin()
+                self._update(await self._status(), after)
+        members = list(self._members.values())
+        difference = next((finding.text for finding in replicas.findings(members)), "")
+        return VerifyResult(has_stored=True, members=tuple(map(self._judge, members)), difference=difference)
+
+    async def _begin(self) -> int | None:
+        response = await self._send(_BEGIN)
+        document = responses.json_object(response)
+        is_unused = "after" in document and document["after"] is None
+        return None if is_unused else responses.number(response, document, "after")
+
+    def _update(self, reports: Sequence[NodeReport], after: int) -> None:
+        """Take in the members' status. Only results with an index above ``after`` count."""
+        observed = [
+            Observed(each.node_id, each.member.suffrage, each.status, each.status is not None, each.member.healthy)
+            for each in reports
+            if each.member is not None
+        ]
+        cluster = ClusterHealth(sorted(observed, key=lambda node: node.node_id))
+        if not cluster.members:
+            return  # The server that has responded is still joining.
+        self._down_since = {
+            node.node_id: self._down_since.get(node.node_id, self._transport.now())
+            for node in cluster.members
+            if not node.has_status or node in cluster.down
+        }
+        self._members = {
+            node.node_id: _merged(self._members.get(node.node_id, node), node, after) for node in cluster.members
+        }
+
+    def _awaited(self) -> list[Observed]:
+        """Return the members from which a result can be expected."""
+        now = self._transport.now()
+        return [
+            node
+            for node in self._members.values()
+            if not _is_too_old(node) and now - self._down_since.get(node.node_id, now) < DOWN_S
+        ]
+
+    def _is_complete(self) -> bool:
+        """Return whether all awaited members have a result for the same entry."""
+        indexes = [_indexes(node) for node in self._awaited()]
+        return bool(indexes and set.intersection(*indexes))
+
+    def _missed_index(self) -> int:
+        """Return the index of the newest verification if a member has skipped it, or else 0.
+
+        A member skips it if it loads a snapshot instead of applying that entry.
+        """
+        awaited = self._awaited()
+        newest = max((index for node in awaited for index in _indexes(node)), default=0)
+        for node in awaited:
+            has_passed = (node.status.applied_index or 0) >= newest
+            if has_passed and not node.status.is_verifying and newest not in _indexes(node):
+                return newest
+        return 0
+
+    def _judge(self, node: Observed) -> VerifiedMember:
+        members = list(self._members.values())
+        node_id = node.node_id
+        compared = [each for each in replicas.comparisons(members) if node_id in each.hashes]
+        damaged = {path for each in _results(node) for path in each.damaged_files}.union(node.status.damaged_files)
+        damage = f"It has found damage in {', '.join(sorted(damaged))}." if damaged else ""
+        is_in_majority = any(node_id in each.majority(members) for each in compared)
+        is_outvoted = any(each.different_kinds() and node_id not in each.majority(members) for each in compared)
+        if is_outvoted:
+            return VerifiedMember(node_id, "differs", damage)
+        if damaged:
+            return VerifiedMember(node_id, "damaged", damage)
+        if reason := self._why_unfinished(node):
+            return VerifiedMember(node_id, "unknown", reason)
+        if not is_in_majority:
+            return VerifiedMember(node_id, "unknown", "It could not be compared with a majority of the same version.")
+        return VerifiedMember(node_id, "ok")
+
+    def _why_unfinished(self, node: Observed) -> str:
+        if _is_too_old(node):
+            return "It runs a release before 0.12."
+        if results := _results(node):
+            unread = results[-1].unread_files
+            return f"It could not read {', '.join(unread)}." if unread else ""
+        if node.node_id in self._down_since:
+            return "It is down, or cannot be reached."
+        return "It has not finished in time."
+
+
+def _merged(known: Observed, latest: Observed, after: int) -> Observed:
+    """Return a member's latest status, with the results from both that come after index ``after``."""
+    if not latest.has_status:
+        return known
+    if _is_too_old(latest):
+        return latest
+    results = {each.index: each for each in (*_results(known), *_results(latest)) if each.index > after}
+    return evolve(latest, status=evolve(latest.status, verifications=list(results.values())))
+
+
+def _is_too_old(node: Observed) -> bool:
+    return node.has_status and node.status.verifications is None
+
+
+def _results(node: Observed) -> list[ReportedVerification]:
+    return node.status.verifications or []
+
+
+def _indexes(node: Observed) -> set[int]:
+    return {each.index for each in _results(node)}

@@ -1,0 +1,103 @@
+"""Reads the files of a running node again, to find damage while its memory still has the data."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Generator
+from contextlib import closing
+
+from minicloud.storage.errors import Damaged, UnsupportedFormat
+from minicloud.storage.files import Files
+from minicloud.storage.garbage import Garbage
+from minicloud.storage.log import Log
+from minicloud.storage.segment import Segment, SegmentChecker
+from minicloud.storage.snapshot_format import SnapshotParser
+from minicloud.storage.snapshots import DurableSnapshot, SnapshotFolder
+
+STEP_BYTES = 64 * 1024
+"""How much is read in one step. Checking that many bytes of small records takes a millisecond."""
+
+UNCACHED_BYTES = 64 * STEP_BYTES
+"""How much of a file is dropped from the page cache at once, so that we read what the disk has. A
+whole snapshot would block the node, and a single step would defeat the system's read-ahead."""
+
+
+class Scrubber:
+    """Checks the snapshot and the log's segments, and remembers the damaged ones until they are gone.
+
+    No file stays open between two steps, because Windows could then neither remove nor replace it.
+    A failed read does not stop the node, whose memory may be the last good copy of the data.
+    """
+
+    def __init__(self, files: Files, log: Log, old_segments: Garbage, snapshots: SnapshotFolder) -> None:
+        self._files = files
+        self._log = log
+        self._old_segments = old_segments
+        self._snapshots = snapshots
+        self._damaged_segments: dict[str, Segment] = {}
+
+    def files_in_use(self) -> list[DurableSnapshot | Segment]:
+        """Return the newest snapshot and the segments of the log."""
+        snapshot = self._snapshots.newest
+        return [*self._log.segments] if snapshot is None else [snapshot, *self._log.segments]
+
+    def _is_in_use(self, file: DurableSnapshot | Segment) -> bool:
+        # Paths would not do: a new snapshot can have the path of the damaged one.
+        return any(each is file for each in self.files_in_use())
+
+    @property
+    def is_log_damaged(self) -> bool:
+        """Whether the log still uses a damaged segment."""
+        return any(map(self._is_in_use, self._damaged_segments.values()))
+
+    def damaged_paths(self) -> list[str]:
+        """Return the damaged files that a restart would read, as paths in the data folder.
+
+        A restart also reads an obsolete segment, as long as that has not been removed.
+        """
+        self._damaged_segments = {
+            path: segment
+            for path, segment in self._damaged_segments.items()
+            if self._is_in_use(segment) or path in self._old_segments
+        }
+        paths = list(self._damaged_segments)
+        if self._snapshots.is_damaged and self._snapshots.newest is not None:
+            paths.append(self._snapshots.newest.path)
+        return paths
+
+    def check(self, file: DurableSnapshot | Segment) -> Generator[None, None, bool]:
+        """Read a file in steps, and return whether it is damaged. Stop early if it becomes obsolete.
+
+        Raises OSError if the file cannot be read now, which says nothing about its content.
+        """
+        parser = SegmentChecker(file) if isinstance(file, Segment) else SnapshotParser(file.path)
+        # A segment is valid only up to its size. In a snapshot, one more byte is damage.
+        end = file.size if isinstance(file, Segment) else file.size + 1
+        offset = 0
+        try:
+            while self._is_in_use(file):
+                data = self._read(file.path, offset, min(STEP_BYTES, end - offset))
+                if not data:
+                    parser.finish()
+                    break
+                parser.feed(data)
+                offset += len(data)
+                yield
+        except (Damaged, UnsupportedFormat):  # This process has written or read the format before.
+            if isinstance(file, Segment):
+                self._damaged_segments[file.path] = file
+            else:
+                self._snapshots.note_damage(file)
+            return True
+        return False
+
+    def _read(self, path: str, offset: int, length: int) -> bytes:
+        with closing(self._files.open_read(path)) as file:
+            if offset % UNCACHED_BYTES == 0:
+                file.drop_cache(offset, UNCACHED_BYTES)
+            try:
+                return file.read(offset, length)
+            except OSError as error:
+                if error.errno == errno.EIO:
+                    raise Damaged(path, offset, "the disk cannot read it") from error
+                raise
