@@ -14,6 +14,8 @@
 ``history``         programs that read the history, apply, forget and restore
 ``undoing``         a program that undoes changes
 ``reviewing``       programs that undo and apply what a dry run has shown
+``copying``         programs that copy and move keys and folders
+``copy_model``      what a copy or a move must do
 ``paging``          programs that read the past in pages
 ``ages``            which moments an age may mean
 ``tokens``          programs whose tokens are replaced and revoked

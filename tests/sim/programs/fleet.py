@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from tests.sim.programs import (
     consul,
+    copying,
     following,
     history,
     holding,
@@ -97,10 +98,20 @@ PROGRAMS = FOLLOWERS | _by_name(
     together.put_together,
     patient.wait_patiently,
     following.sync_mirror,
+    copying.fill_folder,
+    copying.edit_folder,
+    copying.lock_in_folder,
+    copying.copy,
+    copying.move,
+    copying.move_both_ways,
+    copying.review_copy,
 )
 """By the ``kind`` of their request."""
 
 NEED_TOKENS = [kind for kind, function in PROGRAMS.items() if function.__module__ == tokens.__name__]
+
+COPYING = [kind for kind, function in PROGRAMS.items() if function.__module__ == copying.__name__]
+"""The programs that share a few folders. A run has all of them, or none."""
 
 
 class Fleet:

@@ -11,7 +11,7 @@ from minicloud.wire.handshake import FORMAT
 from tests.sim.faults import FAULTS
 from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
 from tests.sim.programs.faults import PROGRAM_FAULTS
-from tests.sim.programs.fleet import FOLLOWERS, HOSTS, NEED_TOKENS, PROGRAMS
+from tests.sim.programs.fleet import COPYING, FOLLOWERS, HOSTS, NEED_TOKENS, PROGRAMS
 from tests.sim.programs.patient import PREPARE_S
 from tests.sim.settings import SimSettings
 
@@ -69,6 +69,12 @@ SYNCING = "sync_mirror"
 
 SYNCING_PROGRAMS = 3
 
+COPYING_BURSTS = 6
+"""Two of seven runs copy and move. They do so at this many random times, and near some faults."""
+
+FILL_S = 0.1
+"""How long before such a burst its folders get new keys."""
+
 LOST_MACHINE_FAULTS = ("stop", "isolate", "power")
 """The faults that close no connection."""
 
@@ -125,6 +131,8 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         length_s = max(length_s, lost_at_s + LOST_FOR_S)
     if seed % 4 == 3:
         requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
+    if seed % 7 in (3, 5):
+        requests += _copying_programs(Random(f"copies of {seed}"), faults, length_s)
     if has_proxy:
         draw = stuck_writes if has_long_cut else stuck_restore
         cut, stuck = draw(Random(f"proxy of {seed}"), length_s + 1.0)
@@ -190,6 +198,25 @@ def _syncing_programs(random: Random, length_s: float, stretch: int) -> list[Req
     ]
 
 
+def _copying_programs(random: Random, faults: Sequence[Fault], length_s: float) -> list[Request]:
+    """Return bursts at any time, and a few that meet a fault, so that the clients have to retry."""
+    times_s = [random.uniform(FILL_S, length_s) for _ in range(COPYING_BURSTS)]
+    times_s += [fault.at_s - NEAR_FAULT_S / 2 for fault in random.sample(faults, min(len(faults), 3))]
+    return [request for at_s in times_s for request in copying_burst(random, max(FILL_S, at_s))]
+
+
+def copying_burst(random: Random, at_s: float) -> list[Request]:
+    """Return programs that fill some folders, and programs that compete for those at ``at_s``."""
+
+    def draw(kind: str, earliest_s: float) -> Request:
+        begins_s = earliest_s + random.uniform(0.0, NEAR_FAULT_S)
+        return Request(begins_s, kind, "k0", random.random(), ttl_ms=TTLS_MS[0], amount=random.random())
+
+    fills = [draw("fill_folder", at_s - FILL_S) for _ in range(2)]
+    kinds = random.choices([*COPYING, "copy", "copy", "edit_folder"], k=random.choice((2, 4, 8)))
+    return fills + [draw(kind, at_s) for kind in kinds]
+
+
 def stuck_writes(random: Random, at_s: float) -> tuple[Fault, list[Request]]:
     """Return a long cut of the proxy, programs that write just after it, and earlier ones that open their connections."""
     requests = []
@@ -219,7 +246,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, TOGETHER, PATIENT, SYNCING)]
+    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, *COPYING, TOGETHER, PATIENT, SYNCING)]
     others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
+from random import Random
 
 import pytest
 from attrs import evolve
@@ -15,7 +16,7 @@ from tests.sim.kept import load, to_json
 from tests.sim.plan import Fault, Plan, Request
 from tests.sim.programs.faults import PROGRAM_FAULTS, PROXY_FAULTS
 from tests.sim.programs.fleet import PROGRAMS
-from tests.sim.programs.plan import LAG_S, QUICK_TIMERS, SLOW_TIMERS
+from tests.sim.programs.plan import LAG_S, QUICK_TIMERS, SLOW_TIMERS, copying_burst
 from tests.sim.run import run_plan
 from tests.sim.scenarios import calling
 from tests.sim.settings import SimSettings
@@ -71,6 +72,28 @@ def test_a_few_keys_take_the_paths_of_a_large_store():
         "listings of several pages",
         "mirrors that start twice",
         "undos of several steps",
+    }
+
+
+def plan_with_copies(bursts=40):
+    random = Random(1)
+    requests = [each for number in range(1, bursts + 1) for each in copying_burst(random, 0.2 * number)]
+    return plan_of([], sorted(requests, key=lambda each: each.at_s), 0.2 * (bursts + 1))
+
+
+@pytest.mark.thorough
+def test_competing_programs_copy_and_move_in_every_mode():
+    result = run_plan(plan_with_copies())
+    assert (result.violation, result.detail) == ("", "")
+    assert result.reached >= {
+        "copies with mode default",
+        "copies with mode only_new",
+        "copies with mode overwrite",
+        "copies with mode exact",
+        "moves with mode default",
+        "moves with mode overwrite",
+        "copies with a plan",
+        "copies that skip keys",
     }
 
 

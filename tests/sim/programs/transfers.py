@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from collections import Counter
 
 from tests.sim.programs.log import values_of
@@ -45,6 +46,10 @@ async def export_keys(program: Program) -> None:
     if call.has_failed:
         return
     lines = [json.loads(line) for line in call.result.splitlines()]
-    exported = [(line["key"], line["value"].encode()) for line in lines]
+    exported = [(line["key"], _value_of(line)) for line in lines]
     program.expect_sometime(call, lambda state: sorted(values_of(state, PREFIX).items()) == exported)
     program.note_listing(len(exported))
+
+
+def _value_of(line: dict[str, str]) -> bytes:
+    return line["value"].encode() if "value" in line else b64decode(line["value_base64"])

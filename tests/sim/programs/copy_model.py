@@ -1,0 +1,139 @@
+"""What a copy or a move must do, given the states of the store. It shares no code with the planner."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Literal
+
+from attrs import frozen
+
+from minicloud.kv.records import Record, extras_of
+from tests.sim.history_model import is_kept
+from tests.sim.programs.log import Applied, State
+from tests.sim.programs.undoing import Edits
+
+Action = Literal["write", "keep", "refuse"]
+"""What happens to one target key."""
+
+
+@frozen
+class CopyModel:
+    """One copy or move, of a key or of a folder."""
+
+    source: str
+    target: str
+    mode: str | None
+    is_move: bool
+
+    def originals(self, state: State) -> dict[str, Record]:
+        """Return the records to copy, by their new names. Folder markers alone count as nothing."""
+        records = _permanent(state, self.source)
+        if all(key.endswith("/") and not record.value for key, record in records.items()):
+            return {}
+        return {self.target + key.removeprefix(self.source): record for key, record in records.items()}
+
+    def keys_in_use(self, state: State) -> set[str]:
+        """Return the source's locks and expiring keys."""
+        return {key for key, record in state.items() if _is_in(key, self.source) and not is_kept(record)}
+
+    def concerns(self, key: str) -> bool:
+        """Return whether a key belongs to the source or to the target."""
+        return _is_in(key, self.source) or _is_in(key, self.target)
+
+    def is_missing(self, state: State) -> bool:
+        """Return whether the right response is 404."""
+        return not self.originals(state) and not self._is_single_key_in_use(state)
+
+    def has_conflict(self, state: State) -> bool:
+        """Return whether a key is in the way."""
+        return self._is_single_key_in_use(state) or "refuse" in self._actions(state)
+
+    def count_edits(self, state: State) -> int:
+        """Return how many keys would be written or deleted."""
+        return self._actions(state).count("write") + len(self._deletes(state, state))
+
+    def allows_plan(self, edits: Edits, states: Sequence[State]) -> bool:
+        """Return whether a search that has run during ``states`` may have found these edits."""
+        return any(self._allows(edits, source, written_in=states, kept_in=states) for source in states)
+
+    def allows_entry(self, entry: Applied, states: Sequence[State]) -> bool:
+        """Return whether an entry is right. ``states`` are those from the call's start to the entry.
+
+        A copy may have read its source in any one of them. A move must take the source as the entry
+        finds it, or it would lose a write.
+        """
+        sources = [entry.before] if self.is_move else states
+        kept_in = [entry.before] if self._mirrors_folder else states
+        return any(
+            self._allows(entry.changes, source, written_in=[entry.before], kept_in=kept_in)
+            and self._has_true_copies(entry, source)
+            for source in sources
+        )
+
+    def _allows(self, edits: Edits, source: State, *, written_in: Sequence[State], kept_in: Sequence[State]) -> bool:
+        """Compare the edits with one state of the source.
+
+        Each edited key must need its edit in a state of ``written_in``. Each other target key must
+        need none in a state of ``kept_in``.
+        """
+        originals = self.originals(source)
+        deleted = {key for key, value in edits.items() if value is None}
+        if not originals or not edits.keys() - deleted <= originals.keys():
+            return False
+        for key, original in originals.items():
+            if key in edits:
+                actions = {self._action(original, state.get(key)) for state in written_in}
+                may_write = "write" in actions or (self._mirrors_folder and "keep" in actions)
+                is_right = may_write and edits[key] == original.value
+            else:
+                is_right = any(self._action(original, state.get(key)) == "keep" for state in kept_in)
+            if not is_right:
+                return False
+        return any(deleted == self._deletes(source, state) for state in written_in)
+
+    def _has_true_copies(self, entry: Applied, source: State) -> bool:
+        return all(
+            is_kept(entry.after[key]) and _is_equal(entry.after[key], original)
+            for key, original in self.originals(source).items()
+            if key in entry.changes
+        )
+
+    def _actions(self, state: State) -> list[Action]:
+        return [self._action(original, state.get(key)) for key, original in self.originals(state).items()]
+
+    def _action(self, original: Record, existing: Record | None) -> Action:
+        if existing is None:
+            return "write"
+        if self.mode == "only_new":
+            return "keep"
+        if not is_kept(existing):
+            return "refuse"
+        if _is_equal(existing, original):
+            return "write" if self.is_move else "keep"
+        return "refuse" if self.mode is None else "write"
+
+    def _deletes(self, source: State, target: State) -> set[str]:
+        if self.is_move:
+            return set(_permanent(source, self.source))
+        if self._mirrors_folder:
+            return _permanent(target, self.target).keys() - self.originals(source).keys()
+        return set()
+
+    @property
+    def _mirrors_folder(self) -> bool:
+        return self.mode == "exact" and self.source.endswith("/")
+
+    def _is_single_key_in_use(self, state: State) -> bool:
+        return not self.source.endswith("/") and bool(self.keys_in_use(state))
+
+
+def _is_in(key: str, name: str) -> bool:
+    return key.startswith(name) if name.endswith("/") else key == name
+
+
+def _permanent(state: State, name: str) -> dict[str, Record]:
+    return {key: record for key, record in state.items() if _is_in(key, name) and is_kept(record)}
+
+
+def _is_equal(first: Record, second: Record) -> bool:
+    return first.value == second.value and extras_of(first).flags == extras_of(second).flags
