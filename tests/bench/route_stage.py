@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+from collections.abc import Iterable
 from functools import cached_property
 from typing import Any
 
@@ -13,7 +14,7 @@ from minicloud.kv.leases import MAX_LEASE_KEYS
 from minicloud.kv.tokens import MAX_TOKENS
 from minicloud.peer.proofs import member_proof, secret_from_token
 from minicloud.wire.limits import MAX_PREFIXES
-from tests.bench.route_table import LARGEST_VALUE, LONGEST_KEY, token
+from tests.bench.route_table import LARGEST_VALUE, LONGEST_KEY, MOVED_NAMES, MOVED_VALUE, token
 from tests.support.cluster import Cluster, Node, wait_for
 from tests.support.plain_http import Response
 
@@ -25,7 +26,7 @@ LINES_AT_ONCE = 5000
 
 
 class PreparedCluster:
-    """A cluster with ``keys`` keys under ``big/``. Each method that prepares a state does nothing if the state is there."""
+    """A cluster with ``keys`` keys under ``big/``. Each method that prepares a state can be called again."""
 
     VALUE = "v" * 100
 
@@ -103,7 +104,18 @@ class PreparedCluster:
         """Return a backup."""
         return self.send("GET", "/raft/backup").body
 
+    def fill_moved(self) -> None:
+        """Have the source of the largest move, and no other key under ``moved/``."""
+        self.send("DELETE", "/kv?prefix=moved/")
+        lines = "".join(f'{{"key":"moved/old/{name}","value":"{MOVED_VALUE}"}}\n' for name in MOVED_NAMES)
+        self.send("POST", "/kv", lines.encode(), "application/x-ndjson")
+
     # Large values
+
+    def put_searched(self, values: Iterable[bytes]) -> None:
+        """Have these values under ``searched/``, in this order."""
+        for number, value in enumerate(values):
+            self.send("PUT", f"/kv/searched/{number}", value)
 
     def put_largest(self) -> None:
         """Give the longest key the largest value."""

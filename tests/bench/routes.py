@@ -16,14 +16,16 @@ from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from statistics import median_low
 
 from attrs import frozen
 
 from tests.bench import small_timed_node, timed_node
 from tests.bench.route_stage import ADMIN_TOKEN, PreparedCluster
-from tests.bench.route_table import TABLE, Ask, MakeAsk, RouteRow
+from tests.bench.route_table import APPLY_LIKE_MOVE, LARGEST_MOVE, MOVES_AND_SEARCHES, TABLE, Ask, MakeAsk, RouteRow
 from tests.bench.run import BenchmarkRun, print_head, print_row
 from tests.bench.small_node import MEMORY_BYTES
 from tests.support.cluster import Node
@@ -39,6 +41,9 @@ LIMIT_MS = 250
 """A longer turn fails the benchmark. It is half of the shortest election timeout."""
 
 MOST_RUNS = 3
+
+MOVE_FACTOR = 2
+"""A move may block a node this many times as long as an apply of its edits."""
 
 RESPONSE_TIMEOUT_S = 600
 
@@ -81,6 +86,32 @@ def measure_routes(run: BenchmarkRun, rows: Sequence[RouteRow] = TABLE) -> None:
     for name in sorted(results, key=lambda name: results[name].turn_ms, reverse=True)[:5]:
         print_row(name, _ms(results[name]))
     print_row("peak of memory", _mib(max(each.peak_bytes for each in results.values())))
+
+
+def measure_move(run: BenchmarkRun) -> None:
+    """the longest turn of the largest move and of searches in values, compared with an apply of the move's edits"""
+    with run.minicloud(command=small_timed_node.COMMAND, auth_token=ADMIN_TOKEN) as system:
+        stage = PreparedCluster(system.cluster, min(run.keys, KEYS))
+        stage.fill()
+        turns_ms = run.alternate({row.what: partial(_turn_alone_ms, run, stage, row) for row in MOVES_AND_SEARCHES})
+    apply_ms = median_low(turns_ms[APPLY_LIKE_MOVE.what])
+    print_head("route", "request", "longest turn, at most", "in single rounds", "ratio to the apply")
+    for row in MOVES_AND_SEARCHES:
+        own_ms = turns_ms[row.what]
+        ratio = median_low(own_ms) / apply_ms
+        spread = f"{min(own_ms):.0f} to {max(own_ms):.0f} ms"
+        print_row(f"`{row.route}`", row.what, f"{median_low(own_ms):.0f} ms", spread, f"{ratio:.2f}")
+        if ratio > (MOVE_FACTOR if row is LARGEST_MOVE else 1):
+            run.failures.append(f"{row.what}: blocks a node {ratio:.2f} times as long as the apply")
+
+
+def _turn_alone_ms(run: BenchmarkRun, stage: PreparedCluster, row: RouteRow) -> float:
+    """Return the longest turn for one request. A turn too short to be recorded counts as RECORDED_MS."""
+    row.prepare(stage)
+    ask = row.largest(stage)
+    measured = _measure(stage, row.method, ask, copies=1)
+    run.failures += [f"{row.what}: {fault}" for fault in faults_of(measured, ask)]
+    return max(measured.turn_ms, timed_node.RECORDED_MS)
 
 
 def _best(run: BenchmarkRun, stage: PreparedCluster, row: RouteRow, make: MakeAsk, copies: int) -> Measurement:
