@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64encode
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -15,7 +15,6 @@ from typing import Any
 from attrs import evolve
 
 from minicloud.client import ClientError, Conflict, NotFound, RewriteResult
-from minicloud.client.api.history import MANY_KEYS_S
 from minicloud.kv import commands
 from tests.sim.history_model import is_kept
 from tests.sim.programs.copy_model import CopyModel
@@ -31,6 +30,9 @@ FOLDERS = (f"{PREFIX}shop/", f"{PREFIX}shop2/", f"{PREFIX}staging/")
 
 NAMES = ("a", "b", "db/host", "z")
 """The keys in each folder. A search pauses after two keys."""
+
+RARE_NAMES = ("new1", "new2", "new3")
+"""Keys that a folder often lacks. There are only a few, so that the folders stay small."""
 
 MARKER = "db/"
 """An empty key, as Consul's tools create for a folder."""
@@ -104,27 +106,26 @@ async def move_both_ways(program: Program) -> None:
     """Make two keys or folders equal, and then move each onto the other at the same time."""
     forth = _draw(program, is_move=True)
     back = evolve(forth, source=forth.target, target=forth.source)
-    is_back_done = False
-
-    async def move_back() -> None:
-        nonlocal is_back_done
-        with suppress(Unverifiable):
-            await _write(program, back)
-        is_back_done = True
-
     await _write(program, evolve(forth, mode="exact", is_move=False))
-    program.start(move_back())
-    with suppress(Unverifiable):
-        await _write(program, forth)
-    while not is_back_done:
-        await program.pause(program.ttl_s)
+    await _race(program, partial(_write, program, forth), partial(_write, program, back))
+
+
+async def copy_during_a_put(program: Program) -> None:
+    """Add a key to the source of a move, or to the target of an exact copy. No edit names that key."""
+    source, target = program.random.sample(FOLDERS, 2)
+    is_move = program.random.random() < 0.5
+    model = CopyModel(source, target, "overwrite" if is_move else "exact", is_move)
+    key = (source if is_move else target) + program.random.choice(RARE_NAMES)
+    send = partial(program.kv.put, key, program.new_value())
+    put = partial(program.write, f"put {key}", lambda note: send(note=note))
+    await _race(program, put, partial(_write, program, model))
 
 
 async def review_copy(program: Program) -> None:
     """Make a dry run of a copy or a move, and later write with its plan."""
     model = _draw(program, is_move=program.random.random() < 0.5)
     sending = _send(program, model, dry_run=True)
-    dry_run = await program.call(f"dry run of {model}", sending, refusals=REFUSALS, extra_s=MANY_KEYS_S)
+    dry_run = await program.call(f"dry run of {model}", sending, refusals=REFUSALS)
     if dry_run.has_failed:
         _check_refusal(program, model, dry_run, since=dry_run.began)
         return
@@ -134,6 +135,21 @@ async def review_copy(program: Program) -> None:
     program.fleet.final_checks.append(partial(_check_only_shown, program, dry_run.result, call))
     if not call.has_failed:
         expect(call, edits_of(program, call), listed_edits(dry_run.result), ONLY_SHOWN)
+
+
+async def _race(program: Program, *rivals: Callable[[], Awaitable[MethodCall]]) -> None:
+    """Begin some calls at the same time, and wait until all have ended."""
+    running = list(rivals)
+
+    async def run(rival: Callable[[], Awaitable[MethodCall]]) -> None:
+        with suppress(Unverifiable):
+            await rival()
+        running.remove(rival)
+
+    for rival in rivals:
+        program.start(run(rival))
+    while running:
+        await program.pause(program.ttl_s)
 
 
 def _draw(program: Program, *, is_move: bool) -> CopyModel:
@@ -161,7 +177,6 @@ async def _write(program: Program, model: CopyModel, dry_run: MethodCall | None 
         f"{model} with the plan {plan}",
         lambda note: _send(program, model, if_plan=plan, note=note),
         refusals=REFUSALS,
-        extra_s=MANY_KEYS_S,
     )
     program.fleet.final_checks.append(partial(_check_entries, program, model, call))
     if call.has_failed:

@@ -104,6 +104,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     copying.copy,
     copying.move,
     copying.move_both_ways,
+    copying.copy_during_a_put,
     copying.review_copy,
 )
 """By the ``kind`` of their request."""

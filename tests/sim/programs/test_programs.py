@@ -9,7 +9,9 @@ from random import Random
 
 import pytest
 from attrs import evolve
+from twisted.internet.task import deferLater
 
+from minicloud.http.turns import TurnBudget
 from tests.sim.campaign import NODES, Campaign
 from tests.sim.faults import FAULTS
 from tests.sim.kept import load, to_json
@@ -95,6 +97,14 @@ def test_competing_programs_copy_and_move_in_every_mode():
         "copies with a plan",
         "copies that skip keys",
     }
+
+
+@pytest.mark.thorough
+def test_copies_stay_true_if_keys_change_between_the_steps_of_their_search(monkeypatch):
+    """Usually, the simulated clock stands still during a search, so no write comes in between."""
+    monkeypatch.setattr(TurnBudget, "later_turn", lambda turns: deferLater(turns._reactor, 0.003))
+    result = run_plan(plan_with_copies())
+    assert (result.violation, result.detail) == ("", "")
 
 
 def test_seeds_draw_every_program_and_every_fault():
