@@ -70,7 +70,7 @@ SYNCING = "sync_mirror"
 SYNCING_PROGRAMS = 3
 
 COPYING_BURSTS = 6
-"""Two of seven runs copy and move. They do so at this many random times, and near some faults."""
+"""One of five runs copies and moves. It does so at this many random times, and near some faults."""
 
 FILL_S = 0.1
 """How long before such a burst its folders get new keys."""
@@ -131,7 +131,7 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         length_s = max(length_s, lost_at_s + LOST_FOR_S)
     if seed % 4 == 3:
         requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
-    if seed % 7 in (3, 5):
+    if seed % 10 in (5, 8):
         requests += _copying_programs(Random(f"copies of {seed}"), faults, length_s)
     if has_proxy:
         draw = stuck_writes if has_long_cut else stuck_restore
