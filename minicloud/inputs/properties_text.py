@@ -13,6 +13,8 @@ MAX_VALUE_LINES = 500
 
 _CONTINUATION = re.compile(r"\\\n[ \t\f]*")
 _NAME_AND_SIGN = re.compile(r"[ \t\f]*+(?:\\.|[^ \t\f=:])++[ \t\f]*+[=:]")
+_BASE64_BLOCK = re.compile(r"^(?:[A-Za-z0-9+/]{64,}+\n?)++(?:[A-Za-z0-9+/]*+={1,2}$)?", re.MULTILINE)
+"""Matches ciphertext, as gpg and openssl write it. Its last line can look like ``NAME=``."""
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _COMMENT_BLOCK = re.compile(r"^[ \t\f]*+([#!]).*(?:\n[ \t\f]*+\1.*)*+", re.MULTILINE)
 """Matches adjacent comment lines that begin with the same character."""
@@ -42,6 +44,7 @@ def has_explicit_assignment(text: str) -> bool:
 
     Java also accepts ``NAME value`` and a bare ``NAME``, so nearly any text is a valid file.
     """
+    text = _BASE64_BLOCK.sub("", text)
     properties = (_CONTINUATION.sub("", match[0]) for match in PROPERTY.finditer(text))
     return any(map(_NAME_AND_SIGN.match, properties))
 

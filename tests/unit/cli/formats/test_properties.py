@@ -117,6 +117,8 @@ def warnings_of(text: str, name: str, chosen: str | None = None) -> str:
         "$ANSIBLE_VAULT;1.2;AES256;prod\n6231\n",
         "version https://git-lfs.github.com/spec/v1\noid sha256:ab\nsize 7\n",
         "upstream connect error, reason: overflow",
+        "U2Fs" * 16 + "\r\ndGVkXw==\r\n",
+        "AQIC" * 50 + "Aaw=",
         "# a=1\n! b: 2\nnull\n",
         "a b\\\nc=d\n",
         "a\\=b c\n",
