@@ -17,11 +17,11 @@ from msgspec import Struct
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from minicloud import __version__
 from minicloud.common.status import VerificationDocument
 from minicloud.kv.hashing import hash_in_steps, public_id
 from minicloud.kv.store import Store
 from minicloud.kv.views import MarkedView
+from minicloud.node.settings import NodeSettings
 from minicloud.node.slices import PAUSE_S, SlicedWork
 from minicloud.storage.errors import Damaged, DiskUnavailable, UnsupportedFormat
 from minicloud.storage.segment import Segment
@@ -56,7 +56,7 @@ class Verifier:
     def __init__(
         self,
         *,
-        interval_s: float,
+        settings: NodeSettings,
         reactor: IReactorTime,
         storage: Storage,
         last_index: int,
@@ -64,12 +64,13 @@ class Verifier:
         on_damage: Callable[[], None],
     ) -> None:
         """Load the saved results. ``last_index`` is the end of the log. Raises StorageFailed."""
-        self._interval_s = interval_s
+        self._interval_s = settings.verify_interval_ms / 1000
+        self._version = settings.version
         self._reactor = reactor
         self._storage = storage
         self._guard = guard
         self._on_damage = on_damage
-        self._due_s = reactor.seconds() + interval_s
+        self._due_s = reactor.seconds() + self._interval_s
         self._work: SlicedWork | None = None
         self.results = [each for each in self._load() if each.index <= last_index]
         """The newest results, oldest first."""
@@ -108,7 +109,7 @@ class Verifier:
             self._work = None
 
     def _steps(self, marked: MarkedView) -> Iterator[None]:
-        result = VerificationDocument(marked.view.applied_index, public_id(marked.secret), __version__)
+        result = VerificationDocument(marked.view.applied_index, public_id(marked.secret), self._version)
         try:
             result.hashes = yield from hash_in_steps(marked.view, marked.secret)
         except Exception:
