@@ -104,11 +104,7 @@ async function dryRun(query) {
   try {
     return await copyKeys({ ...query, dry_run: true });
   } catch (error) {
-    if (!(error instanceof ErrorResponse)) throw error;
-    if (error.code === "unknown_path") {
-      throw new InputError("This node or its leader cannot copy or rename. It needs an upgrade to 0.12.");
-    }
-    if (error.document.reason === "differs") {
+    if (error instanceof ErrorResponse && error.document.reason === "differs") {
       throw new InputError(`${error.message} Choose above what should happen to such keys.`);
     }
     throw error;

@@ -157,7 +157,10 @@ async def test_a_lost_response_and_an_older_node_are_explained(node: Node, brows
     await keys.page.click("pair-write")
     await keys.page.until_text("pair-message", "may have taken effect")
     await keys.click("pair-preview", "Nothing to copy", "pair-message")
+    await preview(keys, "spare/")
     await requests.replace("method === 'POST' ? Response.json({code: 'unknown_path'}, {status: 404}) : null")
+    await keys.page.click("pair-write")
+    await keys.page.until_text("pair-message", "needs an upgrade")
     await preview(keys, "spare/", "needs an upgrade")
 
 
