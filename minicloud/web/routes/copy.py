@@ -136,6 +136,9 @@ def _search(store: Store, wanted: copies.Copy) -> Steps[EditPlan]:
         detail = f"The new name of {refusal.key!r} would have more than {MAX_KEY_BYTES} bytes; nothing was changed."
         raise Code.BAD_PARAMETER(detail) from None
     except copies.TooLarge:
+        if not wanted.is_of_folder:
+            detail = "The value is too large for a move; nothing was changed. Copy the key, and then delete it."
+            raise Code.TOO_MANY(detail, limit=MAX_EDIT_BYTES) from None
         keys = f"move takes at most {MAX_EDITS // 2}" if wanted.is_move else f"copy changes at most {MAX_EDITS}"
         raise _too_many(f"One {keys} keys or {MAX_EDIT_BYTES // 2**20} MiB", MAX_EDITS) from None
 

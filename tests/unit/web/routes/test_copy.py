@@ -165,7 +165,8 @@ def test_only_the_edits_count_against_the_limits_of_a_revision(world, monkeypatc
         assert (response.code, response.problem, state(world)) == (409, "too_many", ALL)
     assert counts(copy(world, "a/", "b/", "mode=overwrite")) == (2, 0)
     monkeypatch.setattr(plans, "MAX_EDIT_BYTES", 5)
-    assert copy(world, "a/new", "c", "move").problem == "too_many"
+    assert copy(world, "a/new", "c", "move").json["detail"].endswith("Copy the key, and then delete it.")
+    assert counts(copy(world, "a/new", "copied")) == (1, 0)
 
 
 def test_a_blocked_undo_warns_if_it_could_only_delete(world):
