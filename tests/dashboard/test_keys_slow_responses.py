@@ -132,15 +132,15 @@ async def test_a_new_key_can_be_cancelled_while_another_key_loads(browser: Brows
 
 @pytest_twisted.ensureDeferred
 async def test_a_discarded_editor_is_hidden_while_the_next_key_loads(browser: Browser, nodes: FakeNodes) -> None:
-    keys, _requests = await open_a(browser, nodes)
+    keys, requests = await open_a(browser, nodes)
     await keys.begin_edit("half a thought")
-    held = HeldCall(nodes, "read_barrier")
+    await requests.hold("path.startsWith('/kv/b')")
     await keys.click_row("b")
     await keys.answer("yes")
-    await held.called
+    await requests.until_held()
     assert await keys.is_visible("loading")
     assert not await keys.is_visible("editor")
-    held.finish_read()
+    await requests.release()
     await keys.wait_for("value-view")
     assert await keys.value() == "B"
 
