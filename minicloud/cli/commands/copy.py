@@ -125,10 +125,12 @@ def _copy_or_move(
         masks_wanted=wants_masks(show_secrets=show_secrets, hide_secrets=hide_secrets),
         full=full,
         names=names,
-        writes_equal_keys=is_move,
+        is_move=is_move,
     )
     try:
         planned = review.plan()
+        if kept := planned.document.get("kept"):
+            output.write_message(f"Left alone: {output.count_text(kept)} with another value in {target!r}.")
         if check:
             review.preview(planned)
             return exits.CONFLICT if planned else exits.OK

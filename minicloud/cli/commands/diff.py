@@ -78,7 +78,8 @@ def diff(
     if ctl.options.output == "json":
         shown = without_values if hide_values else masks.document
         output.write_json({"changes": [shown(_document(difference)) for difference in differences]})
-    else:
+    elif differences:
+        output.write_message(f"These changes would make {old!r} equal to {new!r}:")
         renderer = DiffRenderer.for_result(ctl.options.output, hide_values=hide_values, full=full)
         _write_lines(differences, renderer, masks)
     masks.write_remark()

@@ -34,7 +34,8 @@ class Copy:
     source: str
     target: str
     mode: Mode | None
-    """What happens to a target key with another value. None refuses the whole copy."""
+    """What happens to a target key with another value. With None, the plan lists such keys in
+    ``kept``, and must not be carried out if there are any."""
     is_move: bool
 
     @property
@@ -68,16 +69,6 @@ class NameTooLong(Exception):
     def __init__(self, key: str) -> None:
         super().__init__(key)
         self.key = key
-
-
-class TargetDiffers(Exception):
-    """A target key has another value or other flags, and no mode says what to do about that."""
-
-    def __init__(self, key: str, revision: int, *, only_in_flags: bool) -> None:
-        super().__init__(key)
-        self.key = key
-        self.revision = revision
-        self.only_in_flags = only_in_flags
 
 
 def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
@@ -173,20 +164,20 @@ def _copy_key(store: Store, copy: Copy, key: str, record: Record, plan: EditPlan
     if len(target.encode("utf-8")) > MAX_KEY_BYTES:
         raise NameTooLong(key)
     existing = store.get(target)
-    if existing is not None and copy.mode == "only_new":
-        if not is_permanent(existing):
-            plan.skipped.append(target)
-        return
     if (conflict := holder_conflict(store, target, existing)) is not None:
-        raise Obstructed(conflict)
+        if existing is None or copy.mode != "only_new":
+            raise Obstructed(conflict)
+        plan.skipped.append(target)
+        return
 
     flags = extras_of(record).flags
-    plan.depend_on(key, record.revision)
     if existing is not None:
+        is_equal = existing.value == record.value and extras_of(existing).flags == flags
+        if not is_equal and copy.mode in (None, "only_new"):
+            plan.kept.append(target)
+            return
         plan.depend_on(target, existing.revision)
-        has_same_value = existing.value == record.value
-        if copy.mode is None and not (has_same_value and extras_of(existing).flags == flags):
-            raise TargetDiffers(target, existing.revision, only_in_flags=has_same_value)
+    plan.depend_on(key, record.revision)
 
     if copy.is_move:
         # Write even an equal target, so that the store checks that the target still exists.

@@ -105,8 +105,10 @@ class _Copy(Rewriter[CopyOptions]):
         return "move" if self.options.move else "copy"
 
     def describe(self, plan: EditPlan, document: ChangesDocument) -> None:
-        """Name the locks and the expiring keys, which stay where they are."""
+        """Say which keys are left alone."""
         document.skipped = plan.skipped[:MAX_EDITS]
+        if self.options.dry_run and self.options.mode == "only_new":
+            document.kept = len(plan.kept)
 
     async def describe_finished_retry(self, document: ChangesDocument) -> None:
         """Look for the skipped keys again, because the store remembers only the counts."""
@@ -125,11 +127,9 @@ def _search(store: Store, wanted: copies.Copy) -> Steps[EditPlan]:
     if not wanted.is_of_folder and store.get(wanted.source) is not None and _is_only_folder(store, wanted.target):
         raise _target_is_folder(wanted)
     try:
-        return (yield from copies.plan_copy(store, wanted))
+        plan = yield from copies.plan_copy(store, wanted)
     except copies.NoSource:
         raise _no_source(store, wanted) from None
-    except copies.TargetDiffers as refusal:
-        raise _target_differs(wanted, refusal) from None
     except Obstructed as refusal:
         raise rejected(refusal.conflict) from None
     except copies.NameTooLong as refusal:
@@ -141,6 +141,9 @@ def _search(store: Store, wanted: copies.Copy) -> Steps[EditPlan]:
             raise Code.TOO_MANY(detail, limit=MAX_EDIT_BYTES) from None
         keys = f"move takes at most {MAX_EDITS // 2}" if wanted.is_move else f"copy changes at most {MAX_EDITS}"
         raise _too_many(f"One {keys} keys or {MAX_EDIT_BYTES // 2**20} MiB", MAX_EDITS) from None
+    if plan.kept and wanted.mode is None:
+        raise _targets_differ(store, wanted, plan.kept)
+    return plan
 
 
 def _is_only_folder(store: Store, name: str) -> bool:
@@ -167,11 +170,23 @@ def _no_source(store: Store, wanted: copies.Copy) -> Problem:
     return Code.KEY_NOT_FOUND(detail)
 
 
-def _target_differs(wanted: copies.Copy, refusal: copies.TargetDiffers) -> Problem:
-    difference = "other flags" if refusal.only_in_flags else "another value"
-    detail = f"The key {refusal.key!r} already exists with {difference}; nothing was changed."
-    modes = ["overwrite"] if wanted.is_move else ["only_new", "overwrite", "exact"]
-    return Code.CONFLICT(detail, key=refusal.key, current_revision=refusal.revision, reason="differs", modes=modes)
+def _targets_differ(store: Store, wanted: copies.Copy, keys: list[str]) -> Problem:
+    key = keys[0]
+    existing = store.get(key)
+    source = store.get(wanted.source + key.removeprefix(wanted.target))
+    if len(keys) > 1:
+        what = f"{len(keys)} keys already exist with other values, such as {key!r}"
+    elif existing is not None and source is not None and existing.value == source.value:
+        what = f"The key {key!r} already exists with other flags"
+    else:
+        what = f"The key {key!r} already exists with another value"
+    return Code.CONFLICT(
+        f"{what}; nothing was changed.",
+        key=key,
+        current_revision=None if existing is None else existing.revision,
+        reason="differs",
+        modes=["overwrite"] if wanted.is_move else ["only_new", "overwrite", "exact"],
+    )
 
 
 def _too_many(what: str, limit: int) -> Problem:

@@ -114,6 +114,20 @@ def test_a_move_names_the_undo_that_takes_it_back(cloudctl, world, settings):
     assert "may remove the only copy" in refused.err
 
 
+def test_an_undo_of_only_the_new_name_says_how_to_get_the_old_one(cloudctl, world, settings):
+    assert "Hint" not in cloudctl("undo", "shop/mail", "--dry-run").err
+    cloudctl("move", "shop/mail", "shop/smtp", "--yes", "-m", "a better name")
+    undone = cloudctl("undo", "shop/smtp", "--yes")
+    cloudctl(*re.search(r"run 'cloudctl (.*)'", undone.err)[1].split(), "--yes")
+    assert state(world) == KEYS
+
+
+def test_a_copy_counts_the_keys_with_other_values(cloudctl, world, settings):
+    world.put("staging/mail", b"smtp2")
+    assert "2 keys already exist with other values" in cloudctl("copy", "staging/", "shop/", "--yes").err
+    assert "Left alone: 2 keys" in cloudctl("copy", "staging/", "shop/", "--only-new", "--yes").err
+
+
 @pytest.mark.thorough
 def test_without_a_history_a_move_warns_and_names_no_undo(cloudctl, settings, terminal):
     cloudctl("history-rule", "set", "secrets/", "--versions", "0")
