@@ -17,6 +17,9 @@ MAX_KEYS = 300_000
 LOOK_S = 0.1
 """How often the nodes are asked whether they have finished."""
 
+WAIT_S = 300.0
+"""A verification yields the processor after each slice, so it takes long on a busy machine."""
+
 IDLE_SHARE = 0.05
 """A node that uses less of a core than this has finished the snapshots that follow an import."""
 
@@ -63,7 +66,7 @@ def _begin(system: Minicloud) -> Callable[[], list[bool]]:
 
 
 def _wait(have_finished: Callable[[], list[bool]]) -> None:
-    wait_for(lambda: all(have_finished()), "all nodes have verified their data", interval_s=LOOK_S)
+    wait_for(lambda: all(have_finished()), "all nodes have verified their data", WAIT_S, LOOK_S)
 
 
 def _busiest_s(system: Minicloud, work: Callable[[], None]) -> float:

@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import shutil
+import subprocess
 import sys
 
 import pytest
@@ -14,13 +15,16 @@ from tests.shipped.guides.output import matches
 from tests.support import document
 from tests.support.cluster import NAMES, cluster_in, wait_for
 from tests.support.odd_nodes import write_on_one_node
-from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, run
+from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, environment, run
 from tests.support.verdicts import expect_verdict, status
 from tests.support.with_token import with_token
 
 pytestmark = pytest.mark.thorough
 
 TOKEN = "the-token-of-the-administrator"
+
+MOST_COMMANDS = 6
+"""How often the longer example of the guide starts cloudctl."""
 
 
 def data_hash(node):
@@ -37,7 +41,15 @@ def follow(example, cluster):
         f"urls=(unused {' '.join(urls)})",
         example.block.text.replace("http://127.0.0.1:900$n", "${urls[$n]}"),
     ]
-    return run(cluster.folder, ("bash", "-c", "\n".join(script)), AUTH_TOKEN=TOKEN, MINICLOUD_SERVER=urls[0])
+    return subprocess.run(
+        ["bash", "-c", "\n".join(script)],
+        cwd=cluster.folder,
+        env=environment(AUTH_TOKEN=TOKEN, MINICLOUD_SERVER=urls[0]),
+        capture_output=True,
+        text=True,
+        timeout=MOST_COMMANDS * START_LIMIT_S,
+        check=False,
+    )
 
 
 @pytest.mark.skipif(sys.platform == "win32" or not shutil.which("bash"), reason="the example needs a POSIX shell")
