@@ -8,6 +8,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 from statistics import median
 
+from minicloud.storage.whole_files import TEMPORARY_SUFFIX
 from tests.bench.load import KEY, PREFIX, VALUE
 from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row
 from tests.support.cluster import wait_for
@@ -20,16 +21,15 @@ LOOK_S = 0.1
 WAIT_S = 300.0
 """A verification yields the processor after each slice, so it takes long on a busy machine."""
 
-IDLE_SHARE = 0.05
-"""A node that uses less of a core than this has finished the snapshots that follow an import."""
-
 
 def measure_verify(run: BenchmarkRun) -> None:
     """a verification of up to 300,000 keys: its processor time, and a lone write's time meanwhile"""
     count = min(run.keys, MAX_KEYS)
     with run.minicloud() as system:
         system.import_keys([f"{PREFIX}{number:09}" for number in range(count)])
-        wait_for(lambda: _busiest_s(system, lambda: time.sleep(3)) < 3 * IDLE_SHARE, "the nodes are idle")
+        _wait(_begin(system))  # Meanwhile, the nodes begin the snapshot that follows an import.
+        unfinished = f"data/*/snapshots/*{TEMPORARY_SUFFIX}"
+        wait_for(lambda: not any(system.cluster.folder.glob(unfinished)), "the snapshots are complete", WAIT_S)
         first_term = system.leading_node.status()["term"]
         costs_s = [_busiest_s(system, lambda: _wait(_begin(system))) for _ in range(run.rounds)]
         usual_ms, during_ms = run.alternate(
