@@ -56,6 +56,17 @@ def test_a_join_corrects_a_wrong_http_address_but_keeps_a_right_one(shared: Clus
     remove(shared, "node6")
 
 
+def test_a_join_may_name_a_member_by_its_host_name_but_not_another_machine(shared: Cluster) -> None:
+    node = shared.members["node2"]
+    with Client(node.url) as kv:
+        kv.join("node2", f"localhost:{node.raft_port}", http_addr=f"localhost:{node.http_port}")
+        assert "localhost" not in str(node.json("/cluster/members"))
+        other = shared.add("copy", node_id="node2", data_dir="data/copy").start().wait_for("/livez")
+        with pytest.raises(ErrorResponse, match="The id node2 is taken"):
+            kv.join("node2", f"localhost:{node.raft_port}", http_addr=f"localhost:{other.http_port}")
+    shared.members.pop("copy").kill()
+
+
 def remove(shared: Cluster, name: str) -> None:
     """Remove a node with a request to itself. It must log how to add it again, after a restart too."""
     node = shared.members[name]

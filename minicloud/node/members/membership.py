@@ -98,6 +98,10 @@ class Membership:
         """See Node.join."""
         return _shielded(self._join(request, self._reactor.seconds() + timeout_s))
 
+    def announces_listed_addresses(self, member: Member) -> bool:
+        """See Node.announces_listed_addresses."""
+        return self._moves.announces_listed_addresses(member)
+
     async def _join(self, request: JoinRequest, deadline_s: float) -> None:
         self._moves.dial_requested_address(request)
         check_leads(self._driver)

@@ -20,7 +20,7 @@ def id_is_taken(member: Member) -> ChangeRejected:
     """Return the error for an operator's join that would give a running member other addresses."""
     return ChangeRejected(
         f"The id {member.node_id} is taken: that member runs at {member.raft_addr}, with HTTP at {member.http_addr}. "
-        "Start the new node with another node_id and an empty data folder. "
+        "If you mean that member, it has joined already. A new node needs another node_id and an empty data folder. "
         f"To move {member.node_id}, stop it, change its addresses, and start it."
     )
 
@@ -112,6 +112,10 @@ class Moves:
         # Some processes name no addresses in their handshake. We then know only the Raft address at
         # which we have reached the process.
         return self._runs_at(present) == present.raft_addr and request.raft_addr != present.raft_addr
+
+    def announces_listed_addresses(self, member: Member) -> bool:
+        """See Node.announces_listed_addresses."""
+        return self._announced_addresses(member) == member.addresses
 
     def _announced_addresses(self, member: Member) -> tuple[str, str] | None:
         if member.node_id == self._node_id:
