@@ -28,10 +28,14 @@ def mixed_pair_problem(first: str, second: str) -> str | None:
     if first.endswith("/") == second.endswith("/"):
         return None
     if first.endswith("/"):
-        meant = f"{first!r} and {second + '/'!r}"
+        folder, key = first, second
+        guesses = [(folder, key + "/")]
     else:
-        meant = f"the keys {first!r} and {name_in(second, first)!r}, or the folders {first + '/'!r} and {second!r}"
-    return f"Give two keys, or two folders that end with /. Did you mean {meant}?"
+        key, folder = first, second
+        guesses = [(key, name_in(folder, key)), (key + "/", folder)]
+    meant = ", or ".join(f"{one!r} and {other!r}" for one, other in guesses if not overlap_problem(one, other))
+    problem = f"{folder!r} is a folder, and {key!r} is a key. Give two keys, or two folders that end with /."
+    return f"{problem} Did you mean {meant}?" if meant else problem
 
 
 def overlap_problem(source: str, target: str) -> str | None:

@@ -27,7 +27,7 @@ async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -
         "keys": left_out_keys(plan),
         "key_count": len(plan.left_out),
         "partial_helps": bool(plan.edits),
-        "partial_only_deletes": _only_deletes(plan),
+        "partial_only_deletes": 0 < plan.deleted == len(plan.edits),
     }
     blocking = next((each for each in plan.left_out if each.reason != "unknown"), None)
     if blocking is not None:
@@ -72,14 +72,7 @@ def _advice(plan: EditPlan) -> str:
     if not plan.edits:
         return "Nothing was changed."
     keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"
-    advice = f"Nothing was changed. With partial, the undo takes back the other {keys}."
-    if _only_deletes(plan):
-        advice += " That only deletes keys, so after a move, it may remove the only copy of a value."
-    return advice
-
-
-def _only_deletes(plan: EditPlan) -> bool:
-    return 0 < plan.deleted == len(plan.edits)
+    return f"Nothing was changed. With partial, the undo takes back the other {keys}."
 
 
 def _keys_in_the_way(left_out: list[LeftOut]) -> str:

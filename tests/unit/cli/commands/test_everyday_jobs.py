@@ -122,6 +122,12 @@ def test_an_undo_of_only_the_new_name_says_how_to_get_the_old_one(cloudctl, worl
     assert state(world) == KEYS
 
 
+def test_a_shortened_preview_shows_the_values_that_are_lost(cloudctl, settings, monkeypatch):
+    monkeypatch.setattr("minicloud.cli.review.MAX_SHOWN_CHANGES", 1)
+    shown = cloudctl("move", "shop/", "staging/", "--overwrite").err
+    assert shown.startswith("~ staging/host: db-test -> DB-old\n... and 5 more")
+
+
 def test_a_copy_counts_the_keys_with_other_values(cloudctl, world, settings):
     world.put("staging/mail", b"smtp2")
     assert "2 keys already exist with other values" in cloudctl("copy", "staging/", "shop/", "--yes").err
@@ -146,4 +152,6 @@ def test_a_token_that_only_reads_can_find_compare_and_check(cloudctl, network, m
     assert cloudctl("find", "2", "app/").out == b"app/b/k\n"
     assert cloudctl("diff", "app/a/", "app/b/").status == 4
     assert cloudctl("move", "app/a/", "app/c/", "--check").status == 4
+    for command in ("diff", "copy"):
+        assert "final slash: 'app/'" in cloudctl(command, "app", "other").err
     assert "may not write" in cloudctl("move", "app/a/", "app/c/", "--yes").err

@@ -53,6 +53,8 @@ REFUSALS = [
     ("a/other", "b/other", "move", 409, "another value"),
     ("flagged", "b/same", "", 409, "other flags"),
     ("a/", "b", "", 400, "'a/' and 'b/'"),
+    ("a/", "a", "", 400, "'a/' is a folder, and 'a' is a key"),
+    ("a/new", "a/", "", 400, "'a/' is a folder, and 'a/new' is a key"),
     ("a/new", "b/", "", 400, "'a/new' and 'b/new'"),
     ("a/new", "b", "move", 400, "'b/new'"),
     ("a/", "a/", "move", 400, "both 'a/'"),
@@ -173,9 +175,9 @@ def test_a_blocked_undo_warns_if_it_could_only_delete(world):
     moved = copy(world, "a/new", "c", "move").json["revision"]
     world.put("a/new", b"reused")
     refusal = undo(world, f"revision={moved}").json
-    assert refusal["partial_only_deletes"] and "only copy" in refusal["detail"]
+    assert refusal["partial_only_deletes"]
 
     moved = copy(world, "a/same", "d", "move").json["revision"]
     world.put("d", b"changed")
     refusal = undo(world, f"revision={moved}").json
-    assert not refusal["partial_only_deletes"] and "only copy" not in refusal["detail"]
+    assert not refusal["partial_only_deletes"]
