@@ -92,12 +92,12 @@ class Scrubber:
         return False
 
     def _read(self, path: str, offset: int, length: int) -> bytes:
-        with closing(self._files.open_read(path)) as file:
-            if offset % UNCACHED_BYTES == 0:
-                file.drop_cache(offset, UNCACHED_BYTES)
-            try:
+        try:
+            with closing(self._files.open_read(path)) as file:
+                if offset % UNCACHED_BYTES == 0:
+                    file.drop_cache(offset, UNCACHED_BYTES)
                 return file.read(offset, length)
-            except OSError as error:
-                if error.errno == errno.EIO:
-                    raise Damaged(path, offset, "the disk cannot read it") from error
-                raise
+        except OSError as error:
+            if error.errno == errno.EIO:
+                raise Damaged(path, offset, "the disk cannot read it") from error
+            raise

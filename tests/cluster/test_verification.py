@@ -60,6 +60,8 @@ def test_the_guide_repairs_a_cluster_whose_minority_was_right(tmp_path):
         odd = cluster.adopt(with_token(cluster.members["node3"], TOKEN)).start().wait_ready()
         kv.put("shop/color", "red")
         kv.put("shop/sale", "on")
+        kv.put("a/session", "1", ttl=3600)
+        kv.put("b/equal", "1")
         kv.create_token("intern")
         write_on_one_node(cluster, "node3", Put("shop/color", b"blue"), Delete("shop/sale"), RevokeToken("intern"))
         assert [each.node_id for each in kv.verify().members if each.result == "differs"] == ["node3"]
@@ -74,6 +76,7 @@ def test_the_guide_repairs_a_cluster_whose_minority_was_right(tmp_path):
         wait_for(lambda: status(cluster.up, "--check").returncode == 0, "the check allows a restart")
         differences = follow(compare, cluster)
         assert all(word in differences.stdout for word in ("blue", "shop/sale", "intern")), differences
+        assert "a/session" not in differences.stdout
 
         odd.kill()
         cluster.data("node3").rename(tmp_path / "node3.old")

@@ -45,7 +45,10 @@ def verify(ctl: Invocation, wait_s: float) -> int:
     if not result.has_stored:
         ctl.write(asdict(result), "Nothing to verify: this cluster has never stored anything.")
         return exits.OK
-    ctl.write(asdict(result), "\n".join(printable(f"{each.node_id}: {each.result}") for each in result.members))
+    if ctl.options.output == "table":
+        output.write_rows("table", ("node", "result"), [(each.node_id, each.result) for each in result.members])
+    else:
+        ctl.write(asdict(result), "\n".join(printable(f"{each.node_id}: {each.result}") for each in result.members))
     if ctl.options.output != "json":
         _explain(result)
     results = {each.result for each in result.members}
@@ -81,3 +84,5 @@ def _explain(result: VerifyResult) -> None:
         )
     if result.difference:
         output.write_message(printable(f"{result.difference} See {installed_guide(GUIDES['different_data'])}"))
+        if any(each.result == "unknown" for each in result.members):
+            output.write_message("Before you repair anything, bring the unknown members back, and verify again.")

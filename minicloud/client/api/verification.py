@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
@@ -40,10 +41,19 @@ class Verification:
         self._members: dict[str, Observed] = {}
         """Each member's last known status, with all the results that it has shown during this call."""
         self._down_since: dict[str, float] = {}
+        self._index_before: dict[str, int] = {}
+        """The index of each member's newest result from before this call."""
+        self._damaged: defaultdict[str, set[str]] = defaultdict(set)
+        """The damaged files that each member has shown during this call. Another verification may
+        replace a file before ours reads it: the hourly one, or that of an attempt whose response was lost."""
 
     async def run(self, wait_s: float, on_progress: Callable[[int, int], object] | None) -> VerifyResult:
         """Begin a verification, and wait up to ``wait_s`` for the results."""
         deadline = self._transport.now() + wait_s
+        for node in _cluster_of(await self._status()).members:
+            if node.has_status:
+                self._index_before[node.node_id] = max(_indexes(node), default=0)
+                self._damaged[node.node_id].update(node.status.damaged_files)
         after = await self._begin()
         if after is None:
             return VerifyResult(has_stored=False, members=())
@@ -69,13 +79,8 @@ class Verification:
         return None if is_unused else responses.number(response, document, "after")
 
     def _update(self, reports: Sequence[NodeReport], after: int) -> None:
-        """Take in the members' status. Only results with an index above ``after`` count."""
-        observed = [
-            Observed(each.node_id, each.member.suffrage, each.status, each.status is not None, each.member.healthy)
-            for each in reports
-            if each.member is not None
-        ]
-        cluster = ClusterHealth(sorted(observed, key=lambda node: node.node_id))
+        """Take in the members' status. Only hashes with an index above ``after`` count."""
+        cluster = _cluster_of(reports)
         if not cluster.members:
             return  # The server that has responded is still joining.
         self._down_since = {
@@ -86,6 +91,12 @@ class Verification:
         self._members = {
             node.node_id: _merged(self._members.get(node.node_id, node), node, after) for node in cluster.members
         }
+        for node in cluster.members:
+            damaged = self._damaged[node.node_id]
+            damaged.update(node.status.damaged_files)
+            for result in _results(node):
+                if result.index > min(after, self._index_before.get(node.node_id, after)):
+                    damaged.update(result.damaged_files)
 
     def _awaited(self) -> list[Observed]:
         """Return the members from which a result can be expected."""
@@ -118,7 +129,7 @@ class Verification:
         members = list(self._members.values())
         node_id = node.node_id
         compared = [each for each in replicas.comparisons(members) if node_id in each.hashes]
-        damaged = {path for each in _results(node) for path in each.damaged_files}.union(node.status.damaged_files)
+        damaged = self._damaged[node_id]
         damage = f"It has found damage in {', '.join(sorted(damaged))}." if damaged else ""
         is_in_majority = any(node_id in each.majority(members) for each in compared)
         is_outvoted = any(each.different_kinds() and node_id not in each.majority(members) for each in compared)
@@ -136,11 +147,22 @@ class Verification:
         if _is_too_old(node):
             return "It runs a release before 0.12."
         if results := _results(node):
+            if not results[-1].hashes:
+                return "It could not hash its data; see its log."
             unread = results[-1].unread_files
             return f"It could not read {', '.join(unread)}." if unread else ""
         if node.node_id in self._down_since:
             return "It is down, or cannot be reached."
         return "It has not finished in time."
+
+
+def _cluster_of(reports: Sequence[NodeReport]) -> ClusterHealth:
+    observed = [
+        Observed(each.node_id, each.member.suffrage, each.status, each.status is not None, each.member.healthy)
+        for each in reports
+        if each.member is not None
+    ]
+    return ClusterHealth(sorted(observed, key=lambda node: node.node_id))
 
 
 def _merged(known: Observed, latest: Observed, after: int) -> Observed:

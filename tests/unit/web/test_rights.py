@@ -518,6 +518,7 @@ def test_a_copy_needs_only_the_right_to_read_its_source(stage):
     def copy(source):
         return stage.world.ask("POST", f"/copy?source={source}&target=app/from/{source}", stage.mixed)
 
-    assert copy("shared/").json["written"] == 1
+    assert copy("shared/").code == 200
+    assert stage.world.value("app/from/shared/k") == stage.world.value("shared/k") == b"v"
     for hidden in ("zoo/", "zoo/k", "zoo/missing"):
         assert copy(hidden).json["right"] == "read"

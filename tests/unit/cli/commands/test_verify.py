@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from minicloud.cli import exits
 from minicloud.cli.display import output
+from minicloud.client.api.verification import Verification
 from minicloud.kv.commands import MARKER_PREFIX, Put
 from tests.support.stores import command_of
 from tests.unit.cli.real_routes import simulated_cluster, token_file
@@ -89,6 +90,21 @@ def test_damage_counts_even_if_it_is_repaired_by_now(cloudctl, world):
     assert process.node.status().damaged_files == []
     assert (done.status, results(world, done)) == (exits.CONFLICT, ["ok", "damaged", "ok"])
     assert cloudctl("verify").status == exits.OK
+
+
+def test_damage_counts_if_an_attempt_whose_response_was_lost_has_repaired_it(cloudctl, world, monkeypatch):
+    begin = Verification._begin
+
+    async def begin_twice(verification):
+        await begin(verification)
+        await verification._transport.pause(1.0)
+        assert process.node.status().damaged_files == []
+        return await begin(verification)
+
+    process = world.cluster.process(world.id_of("follower"))
+    process.disk.rot(process.storage.scrubber.files_in_use()[-1].path, 30)
+    monkeypatch.setattr(Verification, "_begin", begin_twice)
+    assert results(world, cloudctl("verify")) == ["ok", "damaged", "ok"]
 
 
 def test_a_slow_member_is_unknown_despite_its_earlier_result(cloudctl, world, monkeypatch):
