@@ -39,26 +39,26 @@ INTERCEPT = """(() => {
 
 
 class HeldCall:
-    """The next call of node1's "read_barrier" or "propose", which the test completes."""
+    """The next call of node1's "propose", which the test completes.
 
-    def __init__(self, nodes: FakeNodes, call: str) -> None:
+    Hold reads with ``Requests``: the node's next read may be the header's poll of the services.
+    """
+
+    def __init__(self, nodes: FakeNodes) -> None:
         self._cluster = nodes.cluster
         self._result: Deferred[Any] = Deferred()
         self.called: Deferred[None] = Deferred()
         node = nodes.cluster.nodes["node1"]
-        real = getattr(node, call)
+        real = node.propose
 
         def hold(*arguments: Any) -> Deferred[Any]:
-            setattr(node, call, real)
+            node.propose = real
             self._arguments = arguments
             self.called.callback(None)
             return self._result
 
         self.called.addTimeout(COMMAND_TIMEOUT_S, reactor)
-        setattr(node, call, hold)
-
-    def finish_read(self) -> None:
-        self._result.callback(None)
+        node.propose = hold
 
     def finish_write(self) -> None:
         command, _timeout_s = self._arguments

@@ -11,12 +11,22 @@ from minicloud.node.errors import UpgradeNeeded
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.cluster_page import LIVE, hide
 from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.held_responses import HeldCall, Requests
+from tests.dashboard.held_responses import Requests
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.proxy import Proxy
 
 CLOSED_PORT = 1
 COUNT = "document.getElementById('tree-count').textContent"
+HOLD_FIRST_COUNT = """{
+    const real = window.fetch;
+    window.fetch = async (address, options) => {
+        if (String(address).includes("count=true") && !window.sendCount) {
+            await new Promise((resolve) => { window.sendCount = resolve; });
+        }
+        return real(address, options);
+    };
+}"""
+"""Holds the request itself, so the node counts the keys only after ``sendCount()``."""
 
 
 async def open_following(browser: Browser, nodes: FakeNodes, key: str) -> KeysPage:
@@ -62,12 +72,13 @@ async def test_changes_of_others_appear_by_themselves(browser: Browser, nodes: F
 @pytest_twisted.ensureDeferred
 async def test_no_change_is_missed_while_the_page_loads(browser: Browser, nodes: FakeNodes) -> None:
     nodes.put("a")
-    count = HeldCall(nodes, "read_barrier")
-    keys = await KeysPage.open_at(browser, nodes.url())
-    await count.called
+    keys = KeysPage(await browser.open("about:blank"))
+    await keys.page.command("Page.addScriptToEvaluateOnNewDocument", source=HOLD_FIRST_COUNT)
+    await keys.page.command("Page.navigate", url=f"{nodes.url()}#keys")
+    await keys.page.until("window.sendCount !== undefined")
     await keys.page.until(LIVE)
     change(nodes, "b", b"v")
-    count.finish_read()
+    await keys.page.evaluate("sendCount()")
     await keys.page.until(f"{COUNT} === '2 keys'")
     assert await keys.names() == ["a", "b"]
 

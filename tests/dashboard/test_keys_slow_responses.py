@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 import pytest
 import pytest_twisted
 
-from minicloud.node.errors import ReadTimeout
 from tests.dashboard.browser import CTRL, Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.held_responses import HeldCall, Requests
@@ -13,6 +12,7 @@ from tests.dashboard.keys_page import KeysPage
 
 CONFLICT = "status of 412"
 SELECTED = "document.querySelector('#tree [aria-selected=true] .tree-name').textContent"
+KEY_READ = "method === 'GET' && path.startsWith('/kv/')"
 NEXT_TURN = "await new Promise((resolve) => setTimeout(resolve))"
 LOADING_AFTER_MS = 200
 """As in reading.js."""
@@ -55,16 +55,15 @@ async def test_a_late_response_does_not_replace_the_editor(
     browser: Browser, nodes: FakeNodes, button: str, fails: bool
 ) -> None:
     keys, requests = await open_a(browser, nodes)
-    held = HeldCall(nodes, "read_barrier")
+    await requests.hold(KEY_READ)
     await click_and_edit(keys, button)
     await keys.page.fill("value", "half a thought")
-    await held.called
+    await requests.until_held()
     if fails:
-        keys.page.expect_errors("status of 504")
-        held.fail(ReadTimeout("too slow"))
-    else:
-        held.finish_read()
-    await requests.until_finished()
+        timeout = "Response.json({code: 'read_timeout', detail: 'too slow'}, {status: 504})"
+        await requests.replace(f"{KEY_READ} ? {timeout} : null")
+    await requests.release()
+    await requests.replace("null")
     assert await keys.is_visible("editor")
     assert await keys.editor_text() == "half a thought"
     assert await keys.page.text("value-message") == ""
@@ -80,16 +79,16 @@ async def test_a_late_response_does_not_replace_the_editor(
 
 @pytest_twisted.ensureDeferred
 async def test_only_a_slow_response_hides_the_previous_key(browser: Browser, nodes: FakeNodes) -> None:
-    keys, _requests = await open_a(browser, nodes)
-    held = HeldCall(nodes, "read_barrier")
+    keys, requests = await open_a(browser, nodes)
+    await requests.hold(KEY_READ)
     await keys.click_row("b")
-    await held.called
+    await requests.until_held()
     assert await keys.is_visible("value-view"), "the response may still be quick"
     await keys.page.evaluate("waits.at(-1)()")
     assert not await keys.is_visible("value-view")
     assert await keys.is_visible("loading")
     assert (await keys.page.text("loading-title"), await keys.page.text("value-message")) == ("b", "Loading…")
-    held.finish_read()
+    await requests.release()
     await keys.wait_for("value-view")
     assert await keys.value() == "B"
     await keys.page.evaluate("waits.at(-1)()")
@@ -100,12 +99,11 @@ async def test_only_a_slow_response_hides_the_previous_key(browser: Browser, nod
 async def test_a_new_key_can_be_cancelled_while_the_first_key_loads(browser: Browser, nodes: FakeNodes) -> None:
     keys = await KeysPage.open(browser, nodes)
     requests = await Requests.intercept(keys)
-    held = HeldCall(nodes, "read_barrier")
+    await requests.hold(KEY_READ)
     await keys.click_row("b")
-    await held.called
+    await requests.until_held()
     await keys.page.click("new-key")
-    held.finish_read()
-    await requests.until_finished()
+    await requests.release()
     await keys.page.click("cancel")
     await keys.wait_for("no-key")
     assert await keys.page.evaluate("location.hash") == "#keys"
@@ -115,13 +113,12 @@ async def test_a_new_key_can_be_cancelled_while_the_first_key_loads(browser: Bro
 @pytest_twisted.ensureDeferred
 async def test_a_new_key_can_be_cancelled_while_another_key_loads(browser: Browser, nodes: FakeNodes) -> None:
     keys, requests = await open_a(browser, nodes)
-    held = HeldCall(nodes, "read_barrier")
+    await requests.hold(KEY_READ)
     await keys.click_row("b")
-    await held.called
+    await requests.until_held()
     await keys.page.evaluate("waits.at(-1)()")
     await keys.page.click("new-key")
-    held.finish_read()
-    await requests.until_finished()
+    await requests.release()
     assert await keys.is_visible("editor")
     await keys.page.click("cancel")
     await keys.wait_for("value-view")
@@ -163,7 +160,7 @@ async def test_the_editor_is_locked_while_it_saves(browser: Browser, nodes: Fake
     keys, _requests = await open_a(browser, nodes)
     await keys.begin_edit("one")
     await keys.page.evaluate("document.getElementById('value').setSelectionRange(3, 3)")
-    held = HeldCall(nodes, "propose")
+    held = HeldCall(nodes)
     await keys.page.press("s", modifiers=CTRL)
     await held.called
     assert await keys.page.focused() == "value", "the focus stays"
@@ -187,7 +184,7 @@ async def test_a_conflict_is_locked_while_their_value_is_overwritten(browser: Br
     nodes.put("a", b"theirs", 20)
     await keys.edit("mine", "Not saved")
     await requests.until_finished()
-    held = HeldCall(nodes, "propose")
+    held = HeldCall(nodes)
     await keys.page.click("overwrite")
     await held.called
     for button in ("keep-editing", "use-theirs", "overwrite"):
@@ -219,7 +216,7 @@ async def test_a_read_from_before_a_write_does_not_restore_the_old_value(
 @pytest_twisted.ensureDeferred
 async def test_a_key_is_locked_while_it_is_deleted(browser: Browser, nodes: FakeNodes) -> None:
     keys, requests = await open_a(browser, nodes)
-    held = HeldCall(nodes, "propose")
+    held = HeldCall(nodes)
     await keys.page.click("delete")
     await keys.answer("yes")
     await held.called
@@ -265,7 +262,7 @@ async def test_the_outcome_of_a_write_moves_the_focus_only_within_its_panel(
     if stored != b"A":
         keys.page.expect_errors(CONFLICT)
         nodes.put("a", stored, 20)
-    held = HeldCall(nodes, "propose")
+    held = HeldCall(nodes)
     await act(keys)
     await held.called
     if elsewhere:

@@ -118,7 +118,7 @@ async def test_if_the_node_dies_during_a_write_the_outcome_is_unknown(
     nodes.put("note", b"one", 10)
     nodes.cluster.store.applied_index = 10
     keys = await KeysPage.open_key(browser, nodes, "note")
-    held = HeldCall(nodes, "propose")
+    held = HeldCall(nodes)
     await keys.begin_edit("mine")
     await keys.page.click("save")
     await held.called
