@@ -8,6 +8,8 @@ import { markEdges } from "../values/stand-ins.js";
 
 /** Indentation stops growing at this depth. */
 const MAX_INDENT_LEVELS = 14;
+/** How many characters of a value are shown before a match. A phone has room for about 14 in all. */
+const CHARACTERS_BEFORE_MATCH = 4;
 
 /** The text that each element for a value shows. */
 const shownValues = new WeakMap();
@@ -42,7 +44,7 @@ export function showRow(row, { page, entry, position }, state) {
   const [, name, value, note] = row.children;
   showName(name, entry, folder);
   followSwitch(row, () => {
-    const text = shortValue(entry);
+    const text = folder.inValues ? fromMatch(shortValue(entry), folder.contains) : shortValue(entry);
     showValue(value, text);
     row.setAttribute("aria-label", description(entry, folder, text));
   });
@@ -69,6 +71,15 @@ function showName(node, entry, folder) {
 /** Returns a key's value on one line. Empty if the listing has no value, because it is long or is not text. */
 function shortValue({ name, value = "" }) {
   return markEdges(masked(name, value)).replace(/\s*[\n\t]\s*/g, " ");
+}
+
+/** Begins a masked value shortly before its first match. A match inside a secret changes nothing. */
+function fromMatch(text, searched) {
+  const literal = searched.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  // A lone surrogate may stand for a mask, which is wide enough to push the match out of sight.
+  const before = `\\P{Surrogate}{0,${CHARACTERS_BEFORE_MATCH}}`;
+  const start = text.search(new RegExp(before + literal, "iu"));
+  return start > 1 ? `…${text.slice(start)}` : text;
 }
 
 /** Keeps the marks at the end of a value in sight, even if the row has no room for all of its text. */

@@ -43,7 +43,9 @@ export function renaming(kind) {
   return {
     kind,
     title: `Rename or move a ${kind}`,
-    hint: "If programs read the old name, do not rename: copy, deploy them, and then delete. The history stays under the old name.",
+    hint:
+      `If programs read this ${kind}, do not rename it: copy it, switch the programs to the new name, ` +
+      "and then delete the old one. The history stays under the old name.",
     sourceLabel: "Old name",
     targetLabel: "New name",
     modes: ["overwrite"],
@@ -59,11 +61,12 @@ async function preview(query) {
   checkRights(query);
   const planned = await dryRun(query);
   const skipped = skippedWarning(planned.skipped ?? []);
+  const kept = planned.kept ? ` ${keptSentence(planned.kept)}` : "";
   // A rename also deletes each old name. The preview shows both names in one entry instead.
   const changes = planned.changes.filter(({ action }) => !(query.move && action === "delete"));
   if (changes.length === 0) {
     const reason = query.mode === "only_new" ? "has all of these keys" : "is up to date";
-    return { summary: `Nothing to copy: ${quoted(query.target)} already ${reason}.`, warning: skipped };
+    return { summary: `Nothing to copy: ${quoted(query.target)} already ${reason}.${kept}`, warning: skipped };
   }
   const groups = EFFECTS.map((what) => ({ what, members: changes.filter((change) => effectOf(change) === what) }));
   const shown = groups.flatMap(({ members }) => members).slice(0, SHOWN_CHANGES);
@@ -73,7 +76,7 @@ async function preview(query) {
   if (query.move) warnings.add(await historyWarning(query.source));
   if (losesValues) warnings.add(await historyWarning(query.target));
   return {
-    summary: `Preview: ${counts}${query.move ? " Each old name is deleted." : ""}`,
+    summary: `Preview: ${counts}${kept}${query.move ? " Each old name is deleted." : ""}`,
     boxes: shown.map((change) => boxFor(query, change)),
     warning: [...warnings].join(" ").trim(),
     write: {
@@ -98,7 +101,7 @@ function checkRights({ source, target, move }) {
 
 /**
  * @param {Query} query
- * @returns {Promise<{changes: Change[], plan: string, written: number, deleted: number, skipped?: string[]}>}
+ * @returns {Promise<{changes: Change[], plan: string, written: number, deleted: number, kept?: number, skipped?: string[]}>}
  */
 async function dryRun(query) {
   try {
@@ -144,6 +147,12 @@ function writeLabel({ move }, { written, deleted }) {
   if (move) return `Rename ${keyCount(written)}`;
   if (written === 0) return `Delete ${keyCount(deleted)}`;
   return `Copy ${keyCount(written)}${deleted > 0 ? `, delete ${count(deleted)}` : ""}`;
+}
+
+/** @param {number} kept How many keys the mode "only_new" leaves alone, although they differ. */
+function keptSentence(kept) {
+  const keep = kept === 1 ? "differs and keeps its value" : "differ and keep their values";
+  return `${keyCount(kept)} ${keep}.`;
 }
 
 /** @param {string[]} keys */

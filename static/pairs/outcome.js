@@ -3,6 +3,7 @@
 import { isRequestError, undo } from "../api.js";
 import { $, onClick, showMessage } from "../dom.js";
 import { readAll } from "../keys/following.js";
+import { repeatValueSearch } from "../keys/search.js";
 import { undoRevisions } from "../keys/undo.js";
 import { quoted } from "./parts.js";
 
@@ -43,6 +44,7 @@ export function report(level, text) {
 export async function showOutcome(query, revision, warning) {
   if (query.move) onRenamed(query);
   readAll();
+  repeatValueSearch();
   const isUndoable = await canUndo(revision);
   const verb = query.move ? "Renamed" : "Copied";
   const sentences = [`${verb} ${quoted(query.source)} to ${quoted(query.target)} at revision ${revision}.`];

@@ -123,7 +123,7 @@ async def test_a_revision_is_one_entry_with_old_and_new_values_and_is_undone_who
     await page.click_on(f"document.querySelector('{newest} .log-head button')")
     await until_revisions(page, second)
     await page.click_on(labelled(f"Undo: revision {second}"))
-    await page.until_text("question-text", "This changes 3 keys.")
+    await page.until_text("question-text", "This changes 3 keys: it restores 2 and deletes 1.")
     await page.click("answer-yes")
     await page.until_text("recent-message", "Changes to 3 keys undone")
     items = send(node, "GET", "/kv?prefix=site/")["items"]

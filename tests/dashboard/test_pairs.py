@@ -101,7 +101,7 @@ async def test_a_renamed_folder_leaves_its_expiring_keys(node: Node, browser: Br
 @pytest.mark.parametrize(
     ("mode", "summary", "result"),
     [
-        ("only-new", "1 to create.", STAGING | SHOP),
+        ("only-new", "1 to create. 1 key differs and keeps its value.", STAGING | SHOP),
         ("overwrite", "1 to overwrite, 1 to create.", SHOP | STAGING),
         ("exact", "1 to delete, 1 to overwrite, 1 to create.", STAGING),
     ],
@@ -120,6 +120,51 @@ async def test_other_values_need_a_choice(
     assert values_in(node, "staging/") == STAGING
     await keys.page.click("folder-copy")
     assert await keys.page.evaluate("document.getElementById('mode-stop').checked")
+
+
+@pytest_twisted.ensureDeferred
+async def test_keys_with_other_values_are_counted(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/shop/banner", b"other")
+    keys = await begin(browser, node, "copy")
+    keys.page.expect_errors("status of 409")
+    await preview(keys, "shop/", "2 keys already exist with other values")
+    summary = await keys.click("mode-only-new", "Nothing to copy", "pair-message")
+    assert summary.endswith("2 keys differ and keep their values.")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_rename_and_its_undo_are_explained(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/sandbox/pool", b"20")
+    keys = await begin(browser, node, "rename")
+    assert "copy it, switch the programs to the new name" in await keys.page.text("pair-hint")
+    await keys.page.fill("pair-target", "sandbox/")
+    await keys.click("mode-overwrite", "Preview: ", "pair-message")
+    await keys.click("pair-write", "Renamed", "pair-outcome")
+    await keys.page.click("pair-undo")
+    await keys.page.until_text("question-text", "This changes 6 keys: it restores 4 and deletes 2.")
+
+
+@pytest.mark.parametrize(("job", "found"), [("copy", ["shop/host", "shop/server"]), ("rename", ["shop/server"])])
+@pytest_twisted.ensureDeferred
+async def test_a_job_and_its_undo_each_repeat_a_search_in_values_once(
+    node: Node, browser: Browser, job: str, found: list[str]
+) -> None:
+    keys = await open_keys(browser, node)
+    await keys.page.click("in-values")
+    await keys.page.fill("search", "db-1")
+    await keys.page.until_text("tree-count", "1 key contains")
+    await keys.click_row("shop/host")
+    requests = await Requests.intercept(keys)
+    await keys.page.click(f"key-{job}")
+    await preview(keys, "shop/server")
+    await keys.page.click("pair-write")
+    await keys.page.until_text("pair-outcome", "at revision")
+    assert await keys.names() == found
+    await keys.page.click("pair-undo")
+    await keys.answer("yes")
+    await keys.page.until_text("pair-outcome", "undone")
+    assert await keys.names() == ["shop/host"]
+    assert len(await requests.sent("in_values")) == 2
 
 
 @pytest_twisted.ensureDeferred

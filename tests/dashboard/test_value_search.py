@@ -49,6 +49,23 @@ async def test_a_search_without_matches_offers_the_values(node: Node, browser: B
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_value_begins_shortly_before_its_first_visible_match(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/shop/mood", "😀😀😀😀😀😀 (c++) or (c++)".encode())
+    keys = await search_names(browser, node)
+    await keys.page.click("in-values")
+    for text, shown in {
+        "db-old": "…@DB-OLD/shop",
+        "(C++": "…😀😀😀 (c++) or (c++)",
+        "gres": "postgres://ann:••••••••@DB-OLD/shop",
+        "hunter2": "postgres://ann:••••••••@DB-OLD/shop",
+    }.items():
+        await keys.page.fill("search", text)
+        await keys.page.until_text("tree-count", f"1 key contains “{text}”")
+        await keys.tree_loaded()
+        assert await keys.page.evaluate("document.querySelector('.tree-value').textContent") == shown
+
+
+@pytest_twisted.ensureDeferred
 async def test_only_the_user_repeats_a_search_in_values(node: Node, browser: Browser) -> None:
     keys = await search_names(browser, node)
     await keys.page.click("in-values")
