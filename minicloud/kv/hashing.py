@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Generator, Iterable, Iterator
+from hashlib import blake2b
 from operator import attrgetter
 
 from msgspec import UNSET, Struct
@@ -56,7 +57,8 @@ def public_id(secret: str) -> str:
 
 
 def _new_hash(secret: str, purpose: str) -> hmac.HMAC:
-    return hmac.new(secret.encode(), purpose.encode(), "sha256")
+    # SHA-256 would take three times as long on a processor that has no instructions for it.
+    return hmac.new(secret.encode(), purpose.encode(), blake2b)
 
 
 def _parts(view: FrozenView) -> Iterator[tuple[str, Iterable[object]]]:

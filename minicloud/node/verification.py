@@ -36,6 +36,10 @@ KEPT_RESULTS = 2
 MARKER_RETRY_S = 60.0
 """If a marker was due, but none has been applied, the leader tries again after this long."""
 
+BUSY_PAUSE_S = 0.010
+"""The pause between slices while writes arrive. All nodes verify at once, and a write passes through
+several of them, so the usual pause would double its time."""
+
 READ_PATIENCE_S = 5.0
 READ_RETRY_S = 0.5
 """How long, and at what interval, a node tries to read a file that another program has locked."""
@@ -72,6 +76,7 @@ class Verifier:
         self._on_damage = on_damage
         self._due_s = reactor.seconds() + self._interval_s
         self._work: SlicedWork | None = None
+        self._applied_at_last_tick = 0
         self.results = [each for each in self._load() if each.index <= last_index]
         """The newest results, oldest first."""
         self.damaged_files: list[str] = []
@@ -85,6 +90,7 @@ class Verifier:
     def tick(self, store: Store) -> None:
         """Begin a verification if the store has applied a new marker, and follow any repair."""
         self._report_damage()
+        self._adapt_to_writes(store.applied_index)
         marked = store.marked
         if marked is None or self.is_running:
             return
@@ -93,6 +99,12 @@ class Verifier:
         if not is_replayed:
             self._work = SlicedWork(self._reactor, self._steps(marked), self._guard)
             self._work.start()
+
+    def _adapt_to_writes(self, applied_index: int) -> None:
+        if self._work is not None:
+            has_new_writes = applied_index != self._applied_at_last_tick
+            self._work.pause_s = BUSY_PAUSE_S if has_new_writes else PAUSE_S
+        self._applied_at_last_tick = applied_index
 
     def claim_marker(self) -> bool:
         """Return whether the leader should log a marker now. If so, no other is due for a while."""

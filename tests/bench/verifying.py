@@ -31,7 +31,7 @@ def measure_verify(run: BenchmarkRun) -> None:
         unfinished = f"data/*/snapshots/*{TEMPORARY_SUFFIX}"
         wait_for(lambda: not any(system.cluster.folder.glob(unfinished)), "the snapshots are complete", WAIT_S)
         first_term = system.leading_node.status()["term"]
-        costs_s = [_busiest_s(system, lambda: _wait(_begin(system))) for _ in range(run.rounds)]
+        totals_s, costs_s = zip(*(_processor_times_s(system) for _ in range(run.rounds)), strict=True)
         usual_ms, during_ms = run.alternate(
             {"usual": lambda: _usual_write_ms(system, run.seconds), "during": lambda: _write_ms_during(system)}
         ).values()
@@ -42,6 +42,7 @@ def measure_verify(run: BenchmarkRun) -> None:
     print_head(
         "keys",
         "processor time of a node",
+        "above that of an idle node",
         "elections",
         "lone write",
         "during a verification",
@@ -50,6 +51,7 @@ def measure_verify(run: BenchmarkRun) -> None:
     )
     print_row(
         f"{count:,}",
+        f"{median(totals_s):.2f} s",
         f"{median(costs_s):.2f} s",
         elections,
         f"{median(usual_ms):.2f} ms",
@@ -67,6 +69,23 @@ def _begin(system: Minicloud) -> Callable[[], list[bool]]:
 
 def _wait(have_finished: Callable[[], list[bool]]) -> None:
     wait_for(lambda: all(have_finished()), "all nodes have verified their data", WAIT_S, LOOK_S)
+
+
+def _processor_times_s(system: Minicloud) -> tuple[float, float]:
+    """Return the busiest node's processor time during a verification, and how much of it is extra.
+
+    A verification lasts for seconds, in which a node also ticks and answers our polls. So the extra
+    time is the difference to an equally long time with the same polls, but without a verification.
+    """
+    began_s = time.monotonic()
+    total_s = _busiest_s(system, lambda: _wait(_begin(system)))
+    duration_s = time.monotonic() - began_s
+    end_s = time.monotonic() + duration_s
+
+    def poll() -> list[bool]:
+        return [bool(node.status()) and time.monotonic() > end_s for node in system.cluster.up]
+
+    return total_s, total_s - _busiest_s(system, lambda: _wait(poll))
 
 
 def _busiest_s(system: Minicloud, work: Callable[[], None]) -> float:
