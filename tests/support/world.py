@@ -110,7 +110,8 @@ class HttpWorld:
         connection = self.connect(node)
         connection.request(method, target, headers, body, **options)
         response = connection.response()
-        check_documented(method, target, bool(body), response)
+        is_empty_chunked = body == b"0\r\n\r\n"
+        check_documented(method, target, bool(body) and not is_empty_chunked, response)
         return response
 
     def begin(self, method, target, headers=(), body=None, node="leader"):
