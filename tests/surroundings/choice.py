@@ -43,7 +43,10 @@ EXEMPT = (
     Exempt("--expect 3", "It needs those terminals, too."),
     Exempt("cloudctl transfer node1\ndocker", "It starts a cluster of its own."),
     Exempt("cloudctl recover", "It works on the folder of a stopped node."),
+    Exempt("export --to keys$n.ndjson", "It needs each node's own address. test_verification.py runs it."),
+    Exempt("cloudctl token revoke intern", "It ends that repair. more_jobs.md has its commands for a healthy cluster."),
     Exempt("cloudctl status --check", "It rightly exits with 5 while a member hangs.", only_in="hung_server"),
+    Exempt("cloudctl verify\n", "It rightly exits with 5 while a member hangs, too.", only_in="hung_server"),
 )
 
 
