@@ -21,6 +21,7 @@ RELEASES = {
     "0.9": "f2ff2e37",
     "0.10": "16a558d9",
     "0.11": "09bc9e71",
+    "0.12": "34d20387",
 }
 """The commit of each release."""
 

@@ -89,6 +89,8 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
     post(after, f"/apply?prefix={prefix}/file/", {"values": {"a": "1", "b": "1"}}, Minicloud_Note="first file")
     applied = post(after, f"/apply?prefix={prefix}/file/", {"values": {"a": "2", "c": "2"}})
     after.succeed("POST", f"/undo?revision={applied['revision']}")
+    after.succeed("POST", f"/copy?source={prefix}/file/&target={prefix}/copied/")
+    after.succeed("POST", f"/copy?source={prefix}/copied/&target={prefix}/moved/&move")
 
     put_with_note(after, f"{prefix}/password", b"forget me", "forget this note")
     after.put(f"{prefix}/password", b"current")
