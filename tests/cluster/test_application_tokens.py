@@ -10,7 +10,6 @@ from tests.support.cluster import cluster_in
 TOKEN = "a-secret-of-this-test"
 
 
-@pytest.mark.thorough
 def test_a_token_works_on_a_follower_at_once_and_its_watch_fails_when_it_is_revoked(tmp_path: Path) -> None:
     with cluster_in(tmp_path, auth_token=TOKEN, auth_reads=True) as cluster:
         leader = cluster.leader()

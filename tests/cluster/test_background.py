@@ -28,7 +28,6 @@ def start(tmp_path: Path) -> Iterator[Start]:
         os.kill(int((tmp_path / "node.pid").read_text()), signal.SIGKILL)
 
 
-@pytest.mark.thorough
 def test_the_command_returns_once_the_node_runs_in_the_background(tmp_path: Path, start: Start) -> None:
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n", bootstrap_expect=1)
@@ -41,7 +40,6 @@ def test_the_command_returns_once_the_node_runs_in_the_background(tmp_path: Path
         assert "CRITICAL" not in (tmp_path / "node.log").read_text()
 
 
-@pytest.mark.thorough
 def test_a_node_that_fails_to_start_in_the_background_prints_the_same_line_as_in_the_foreground(
     tmp_path: Path, start: Start
 ) -> None:

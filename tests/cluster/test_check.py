@@ -16,10 +16,7 @@ from tests.support.plain_http import NoResponse, NotSent
 from tests.support.ports import free_range
 from tests.support.processes import CLOUDCTL, NODE, run
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(sys.platform == "win32", reason="some mistakes need links and file modes"),
-]
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="some mistakes need links and file modes")
 
 Mistake = Callable[[Path], object]
 """Changes the folder of node1. Beside it are those of node2, and of a node1 in another cluster."""

@@ -16,8 +16,6 @@ from twisted.python.failure import Failure
 from minicloud.client import Item, OutcomeUnknown, PreconditionFailed, TwistedClient
 from tests.support.cluster import TIMEOUT_S, Cluster, cluster_in
 
-pytestmark = pytest.mark.thorough
-
 KILLS = 3
 WRITERS = 8
 """So many that some requests are pending when the leader is killed."""

@@ -57,7 +57,6 @@ def test_the_walkthrough_works_through_every_node(shared: CloudctlCluster, node_
     assert status.count("Leader") == 1
 
 
-@pytest.mark.thorough
 def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: CloudctlCluster) -> None:
     assert cluster.cloudctl("put", "k", "v").returncode == 0
     left = cluster.leader()
@@ -72,7 +71,6 @@ def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: Clou
     assert "Keys may be missing: this node has not heard from a leader since it started." in shown.stderr
 
 
-@pytest.mark.thorough
 def test_every_key_can_be_used(shared: CloudctlCluster) -> None:
     keys = ["a//b", "a/../b", "%2Fx", "ключ", "..", "-5", "x" * 1024]
     follower = shared.server(shared.followers()[0])
@@ -112,7 +110,6 @@ def test_list_options_work_through_a_follower(shared: CloudctlCluster) -> None:
     assert [(item["key"], item["value"]) for item in document["items"]] == [("list/a", "v"), ("list/b", "v")]
 
 
-@pytest.mark.thorough
 def test_bench_measures_and_deletes_its_keys(shared: CloudctlCluster) -> None:
     small = ("--duration", "0.5", "--keys", "20", "--connections", "4")
     result = shared.document("bench", "mixed", *small, "-s", shared.server(shared.followers()[0]))
@@ -126,7 +123,6 @@ def running(cluster: CloudctlCluster, *arguments: str, **options: Any) -> subpro
     return subprocess.Popen([*PYTHON_M_CLOUDCTL, *arguments], cwd=cluster.folder, env=settings, **options)
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: CloudctlCluster) -> None:
     process = running(shared, "bench", "put", "--duration", "60", "--keys", "10", stdout=subprocess.PIPE)
@@ -140,7 +136,6 @@ def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: Clo
     assert shared.cloudctl("list", "bench/").stdout == ""
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 def test_status_watch_runs_until_ctrl_c(shared: CloudctlCluster) -> None:
     import pty
@@ -168,7 +163,6 @@ def test_transfer_changes_the_leader(shared: CloudctlCluster, role: str) -> None
     assert shared.cloudctl("remove", "nobody").returncode == 3
 
 
-@pytest.mark.thorough
 def test_a_node_can_be_added_and_removed(shared: CloudctlCluster, role: str) -> None:
     name = {"follower": "node4", "leader": "node5"}[role]
     server = shared.server_of(role)
@@ -186,7 +180,6 @@ def test_a_node_can_be_added_and_removed(shared: CloudctlCluster, role: str) -> 
     shared.wait_voters(*NAMES)
 
 
-@pytest.mark.thorough
 def test_writes_through_a_follower_need_the_token(tmp_path: Path) -> None:
     with cluster_in(tmp_path, CloudctlCluster, auth_token="secret") as cluster:
         follower = cluster.server(cluster.followers()[0])
@@ -197,7 +190,6 @@ def test_writes_through_a_follower_need_the_token(tmp_path: Path) -> None:
         assert cluster.cloudctl("get", "k", server=follower).stdout == "v"
 
 
-@pytest.mark.thorough
 def test_writes_continue_after_the_leader_was_killed(cluster: CloudctlCluster) -> None:
     killed = cluster.leader()
     revision = run_example(cluster)
@@ -213,7 +205,6 @@ def test_writes_continue_after_the_leader_was_killed(cluster: CloudctlCluster) -
     wait_for(lambda: none_more in cluster.cloudctl("members").stderr, "the killed node counts as failed")
 
 
-@pytest.mark.thorough
 def test_without_a_quorum_only_stale_reads_succeed(cluster: CloudctlCluster) -> None:
     assert cluster.cloudctl("put", "k", "v").returncode == 0
     survivor, *others = cluster.followers()[0], cluster.followers()[1], cluster.leader()
@@ -227,7 +218,6 @@ def test_without_a_quorum_only_stale_reads_succeed(cluster: CloudctlCluster) -> 
     assert cluster.cloudctl("get", "k", "--stale", server=server).stdout == "v"
 
 
-@pytest.mark.thorough
 def test_members_with_unreachable_addresses_are_found_through_the_configured_servers(tmp_path: Path) -> None:
     with closing(CloudctlCluster(tmp_path)) as cluster:
         cluster.copy_shipped_configs(advertise_addr=lambda name: f"{name}.invalid:9001")

@@ -102,7 +102,6 @@ def test_put_reads_the_value_from_a_file_or_from_stdin(
     assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin\n"]
 
 
-@pytest.mark.thorough
 def test_shell_runs_each_line_as_a_command(cluster: CloudctlCluster, server: str) -> None:
     with RunningCommand(cluster, server, "shell") as shell:
         shell.close_stdin(after="put test/k 'a value'\nget test/k\n")
@@ -154,7 +153,6 @@ def test_an_export_can_be_imported(cloudctl: Any, tmp_path: Path) -> None:
     assert json.loads(cloudctl("get", "test/short", "-o", "json"))["expires_in"] is not None
 
 
-@pytest.mark.thorough
 def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path) -> None:
     """It is larger than what the sockets and the buffers on the way to the leader can hold."""
     keys = [json.dumps({"key": f"test/{number}", "value": "x" * 1_000_000}) for number in range(30)]
@@ -169,7 +167,6 @@ def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudct
     assert cloudctl("get", "test/1") == "x" * 1_000_000
 
 
-@pytest.mark.thorough
 def test_watch_shows_each_change_until_ctrl_c(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     with RunningCommand(cluster, server, "watch", "test/", "--initial") as watch:
@@ -181,7 +178,6 @@ def test_watch_shows_each_change_until_ctrl_c(cluster: CloudctlCluster, server: 
         assert watch.end() == -signal.SIGINT
 
 
-@pytest.mark.thorough
 def test_watch_with_initial_continues_after_a_restore(
     cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
@@ -203,7 +199,6 @@ def test_watch_ends_after_a_number_of_changes(cloudctl: Any) -> None:
 SHOW = "import os, sys; print(os.environ['CLOUDCTL_EVENT'], os.environ['CLOUDCTL_KEY'], sys.stdin.read(), flush=True)"
 
 
-@pytest.mark.thorough
 def test_watch_runs_a_program_for_each_change(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     program = (sys.executable, "-c", f"{SHOW}; sys.exit(3)")
@@ -222,7 +217,6 @@ def program(text: str) -> tuple[str, ...]:
     return ("--", sys.executable, "-c", f"import os, subprocess, sys; {text}")
 
 
-@pytest.mark.thorough
 def test_only_one_program_runs_under_a_lock(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     with RunningCommand(cluster, server, "lock", "test/lock", *program(WAIT)) as first:
         assert first.line() == "runs"
@@ -233,7 +227,6 @@ def test_only_one_program_runs_under_a_lock(cluster: CloudctlCluster, server: st
             assert (second.line(), second.wait()) == ("next", 7)
 
 
-@pytest.mark.thorough
 def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(
     cluster: CloudctlCluster, server: str, cloudctl: Any
 ) -> None:
@@ -247,7 +240,6 @@ def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(
         assert 3000 < float(json.loads(cloudctl("get", name, "-o", "json"))["expires_in"].removesuffix("s")) <= most_s
 
 
-@pytest.mark.thorough
 def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
     cluster: CloudctlCluster, server: str, cloudctl: Any
 ) -> None:
@@ -261,7 +253,6 @@ def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
         assert lock.wait() == 4
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGHUP")
 def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(
     cluster: CloudctlCluster, server: str, cloudctl: Any
@@ -274,7 +265,6 @@ def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(
     assert cloudctl("list", "test/") == ""
 
 
-@pytest.mark.thorough
 def test_a_program_ends_when_cloudctl_is_killed(cluster: CloudctlCluster, server: str) -> None:
     late = "import time; print('runs', flush=True); time.sleep(30); print('without the lock')"
     with RunningCommand(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(late)) as lock:
@@ -283,7 +273,6 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: CloudctlCluster, server
         assert lock.rest() == ""
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
 def test_the_lock_is_released_if_its_program_cannot_be_started(
     cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
@@ -297,7 +286,6 @@ def test_the_lock_is_released_if_its_program_cannot_be_started(
     assert cloudctl("list", "test/") == ""
 
 
-@pytest.mark.thorough
 def test_what_a_program_leaves_in_the_background_goes_on(cluster: CloudctlCluster, server: str) -> None:
     in_background = f"subprocess.Popen([sys.executable, '-c', {'import sys; sys.stdin.read(); print(1)'!r}])"
     with RunningCommand(cluster, server, "lock", "test/lock", *program(in_background)) as lock:
@@ -306,7 +294,6 @@ def test_what_a_program_leaves_in_the_background_goes_on(cluster: CloudctlCluste
         assert lock.rest() == "1\n"
 
 
-@pytest.mark.thorough
 def test_a_program_cannot_write_with_cloudctl_after_its_lock_is_lost(cloudctl: Any) -> None:
     def put(key: str) -> str:
         return f"print(subprocess.run([sys.executable, '-m', 'minicloud.cli', 'put', '{key}', 'v']).returncode, flush=True)"
@@ -319,7 +306,6 @@ def test_a_program_cannot_write_with_cloudctl_after_its_lock_is_lost(cloudctl: A
     assert cloudctl("list", "test/") == "test/a\n"
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 def test_a_program_under_a_lock_can_use_the_terminal(server: str) -> None:
     # Python's own handler only sets a flag, so a signal that arrives just before input() waits has no effect.

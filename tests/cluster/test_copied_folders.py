@@ -3,11 +3,7 @@
 import shutil
 from pathlib import Path
 
-import pytest
-
 from tests.support.cluster import NAMES, cluster_in, wait_for
-
-pytestmark = pytest.mark.thorough
 
 
 def test_a_clone_is_refused_and_an_old_copy_is_rebuilt_without_a_restart(tmp_path: Path) -> None:

@@ -10,12 +10,8 @@ from pathlib import Path
 from urllib.parse import quote
 from zipfile import ZipFile
 
-import pytest
-
 from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import TIMEOUT_S, Node, cluster_in, wait_for
-
-pytestmark = pytest.mark.thorough
 
 MARK = "zqplanted"
 """Is in everything that must not be in the archive."""

@@ -10,10 +10,7 @@ from tests.support.cluster import NAMES, cluster_in
 from tests.support.processes import CLOUDCTL, run
 from tests.support.verdicts import expect_verdict
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(sys.platform == "win32", reason="Windows does not let anybody delete an open file"),
-]
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows does not let anybody delete an open file")
 
 
 def test_the_keys_can_be_saved_after_all_folders_are_deleted_moved_or_replaced(tmp_path: Path) -> None:

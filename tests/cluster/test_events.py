@@ -3,13 +3,10 @@
 import http.client
 from pathlib import Path
 
-import pytest
-
 from tests.support.cluster import nodes_in
 from tests.support.processes import START_LIMIT_S
 
 
-@pytest.mark.thorough
 def test_the_events_have_the_start_the_election_and_the_writes_of_a_node(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n", bootstrap_expect=1).start().wait_ready()

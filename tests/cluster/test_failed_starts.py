@@ -14,7 +14,6 @@ def files_below(folder: Path) -> dict[str, bytes]:
     return {str(path.relative_to(folder)): b"" if path.is_dir() else path.read_bytes() for path in folder.rglob("*")}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("command", [TWISTD, TWIST, PYTHON_M_TWISTED], ids=["twistd", "twist", "python -m twisted"])
 def test_a_bad_config_is_reported_on_one_line(tmp_path: Path, command: tuple[str, ...]) -> None:
     (tmp_path / "bad.yaml").write_text("node_id: n\nlisten_addr: 127.0.0.1:1\nhartbeat_ms: 5\n")

@@ -40,7 +40,6 @@ def test_a_leader_that_is_killed_repeatedly_loses_no_acknowledged_write_and_catc
         cluster.wait_voters(*NAMES)
 
 
-@pytest.mark.thorough
 def test_a_cluster_keeps_all_acknowledged_writes_when_all_its_nodes_are_killed(cluster: Cluster) -> None:
     with load_on(cluster, "all") as load:
         for _ in range(2):
@@ -54,7 +53,6 @@ def test_a_cluster_keeps_all_acknowledged_writes_when_all_its_nodes_are_killed(c
         assert_nothing_lost(cluster, load.finish().written)
 
 
-@pytest.mark.thorough
 def test_a_cluster_of_one_keeps_all_acknowledged_writes_when_it_is_killed(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as alone:
         alone.add("lone", bootstrap_expect=1).start()
@@ -68,7 +66,6 @@ def test_a_cluster_of_one_keeps_all_acknowledged_writes_when_it_is_killed(tmp_pa
         alone.check_logs()
 
 
-@pytest.mark.thorough
 def test_a_frozen_leader_is_replaced_and_serves_no_old_value_when_it_continues(cluster: Cluster) -> None:
     with load_on(cluster, "frozen") as load:
         for number in range(3):
@@ -114,7 +111,6 @@ def receive_in_background(*connections: Connection) -> Callable[[], list[Respons
     return lambda: list(responses)
 
 
-@pytest.mark.thorough
 def test_waits_for_a_lock_through_a_follower_outlast_a_frozen_leader(tmp_path: Path) -> None:
     """A plain HTTP client is told soon. Our own client goes on waiting, and gets the lock."""
     with ThreadPoolExecutor(2) as threads, cluster_in(tmp_path, follower_writes="forward") as cluster:

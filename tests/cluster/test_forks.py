@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.cluster import TIMEOUT_S, nodes_in
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")]
+pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")
 
 PRELUDE = f"""
 import asyncio, os, signal, sys, time, traceback

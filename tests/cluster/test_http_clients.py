@@ -10,8 +10,6 @@ import pytest
 from tests.support.cluster import Cluster, cluster_in
 from tests.support.processes import START_LIMIT_S
 
-pytestmark = pytest.mark.thorough
-
 TOKEN = "a-token"
 HEADER = f"Authorization: Bearer {TOKEN}"
 IN_PYTHON = "import sys, {0}; url, header = sys.argv[1:]; headers = dict([header.split(': ')]); "

@@ -12,7 +12,6 @@ from tests.support.ports import free_range
 from tests.support.processes import CLOUDCTL, NODE, begin, run
 
 
-@pytest.mark.thorough
 def test_copied_folders_form_a_cluster_that_grows_and_takes_new_certificates(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -62,7 +61,6 @@ def test_copied_folders_form_a_cluster_that_grows_and_takes_new_certificates(
             node.wait()
 
 
-@pytest.mark.thorough
 def test_a_node_that_was_moved_by_hand_says_that_its_certificate_is_wrong_until_it_is_renewed(tmp_path: Path) -> None:
     port = free_range()
     first = f"https://127.0.0.1:{port}"

@@ -8,8 +8,6 @@ import pytest
 from tests.support.cluster import Node, nodes_in
 from tests.support.processes import CLOUDCTL, run
 
-pytestmark = pytest.mark.thorough
-
 
 def has_ipv6_loopback() -> bool:
     try:

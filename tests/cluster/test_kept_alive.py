@@ -17,8 +17,6 @@ import requests
 from minicloud.http.limits import CHECK_INTERVAL_S
 from tests.support.cluster import TIMEOUT_S, cluster_in, nodes_in
 
-pytestmark = pytest.mark.thorough
-
 STALL_S = 4.0
 SNAPSHOT_ENTRIES = 200
 NDJSON = "application/x-ndjson"

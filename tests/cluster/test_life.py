@@ -28,7 +28,6 @@ def test_a_node_starts_serves_and_exits_with_0(tmp_path: Path, command: tuple[st
         assert all(line[:4].isdigit() for line in node.log.splitlines())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("config", [None, "configs/node1.yaml"], ids=["no config", "missing config"])
 def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config: str | None) -> None:
     with nodes_in(tmp_path) as nodes:
@@ -71,7 +70,6 @@ def test_data_survives_a_restart(tmp_path: Path) -> None:
         assert "bootstrap is ignored: the data folder already belongs to cluster" in node.log
 
 
-@pytest.mark.thorough
 def test_a_new_cluster_can_be_founded_from_a_backup(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         old = nodes.add("old", bootstrap_expect=1).start().wait_ready()
@@ -89,7 +87,6 @@ def test_a_new_cluster_can_be_founded_from_a_backup(tmp_path: Path) -> None:
         assert "bootstrap_from: backup.ndjson is damaged at line 1" in rejected.log
 
 
-@pytest.mark.thorough
 def test_three_nodes_in_one_folder_form_a_cluster_and_leave_no_pid_file(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         first = nodes.add("node1", bootstrap_expect=1).start()
@@ -152,7 +149,6 @@ if hasattr(os, "fdatasync"):
 """
 
 
-@pytest.mark.thorough
 def test_a_failed_disk_stops_the_node_with_status_1_and_one_line(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(BREAKABLE_DISK)
     path = os.pathsep.join([str(tmp_path), str(TOP)])
@@ -184,7 +180,6 @@ os.write = write_or_fail
 """
 
 
-@pytest.mark.thorough
 def test_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(DISK_THAT_FILLS_UP)
     path = os.pathsep.join([str(tmp_path), str(TOP)])
@@ -221,7 +216,6 @@ def test_log_format_json_makes_each_line_a_json_object(tmp_path: Path) -> None:
         assert {"time", "level", "logger", "message"} <= set(records[0])
 
 
-@pytest.mark.thorough
 def test_a_cluster_works_with_tls_a_token_and_a_secret(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     context = ssl.create_default_context(cafile=str(authority.file))

@@ -14,10 +14,9 @@ from attrs import frozen
 from tests.support.cluster import Node, wait_for
 from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, begin, run, send_signal
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(sys.platform not in ("linux", "win32"), reason="other systems know only the job's group"),
-]
+pytestmark = pytest.mark.skipif(
+    sys.platform not in ("linux", "win32"), reason="other systems know only the job's group"
+)
 
 needs_signals = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signal that asks a process to end")
 

@@ -15,10 +15,7 @@ from tests.support.cluster import Node, wait_for
 from tests.support.person import CTRL_C, Person
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(sys.platform == "win32", reason="Windows has neither signals nor pseudo-terminals"),
-]
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows has neither signals nor pseudo-terminals")
 
 LOCK = shlex.join([*PYTHON_M_CLOUDCTL, "lock", "job", "--"])
 

@@ -3,8 +3,6 @@
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
 from tests.support.processes import CLOUDCTL, run
 
@@ -13,7 +11,6 @@ def cluster_ids(cluster: Cluster) -> set[str]:
     return {cluster.members[name].json("/cluster/status")["cluster_id"] for name in NAMES}
 
 
-@pytest.mark.thorough
 def test_a_node_with_bootstrap_that_lost_its_disk_does_not_fork_the_cluster(tmp_path: Path) -> None:
     """While its peers run, it joins them. While they are down, it creates a cluster, but only serves it until they return."""
     with cluster_in(tmp_path) as cluster:
@@ -47,7 +44,6 @@ def test_a_node_with_bootstrap_that_lost_its_disk_does_not_fork_the_cluster(tmp_
         assert cluster_ids(cluster) == {before}
 
 
-@pytest.mark.thorough
 def test_a_node_rebuilds_itself_if_any_of_its_files_is_damaged(tmp_path: Path) -> None:
     with cluster_in(tmp_path, snapshot_entries=10, snapshot_trailing_entries=2) as cluster:
         for pattern in ("identity.json", "hard_state", "log/*.log", "snapshots/*.snapshot"):
@@ -69,7 +65,6 @@ def test_a_node_rebuilds_itself_if_any_of_its_files_is_damaged(tmp_path: Path) -
             assert cluster.members[name].get(f"{pattern[:3]}29") == b"value"
 
 
-@pytest.mark.thorough
 def test_a_survivor_of_a_lost_majority_goes_on_and_old_members_do_no_harm(tmp_path: Path) -> None:
     def recover() -> subprocess.CompletedProcess[str]:
         return run(tmp_path, CLOUDCTL, "recover", "--config", "node2.yaml", "--yes")

@@ -105,7 +105,6 @@ def test_a_call_behind_calls_that_hang_times_out_but_a_lock_is_renewed():
     asyncio.run(work())
 
 
-@pytest.mark.thorough
 def test_five_thousand_calls_at_once_finish(server):
     async def burst():
         async with AsyncClient(server) as kv:
@@ -115,7 +114,6 @@ def test_five_thousand_calls_at_once_finish(server):
     assert asyncio.run(burst()) == 5000
 
 
-@pytest.mark.thorough
 def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(node, server):
     async def hold(kv, name):
         async with kv.lock(name, ttl=3600):
@@ -150,7 +148,6 @@ def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(no
 # Watches
 
 
-@pytest.mark.thorough
 def test_open_watches_hold_up_no_call_and_end_with_their_client(node, server):
     with Client(server, timeout_s=TIMEOUT_S) as kv:
         watches = [kv.watch("many/") for _ in range(WATCHES)]

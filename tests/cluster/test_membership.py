@@ -8,8 +8,6 @@ from minicloud.client import Client, ErrorResponse
 from tests.support.cluster import NAMES, Cluster, cluster_in
 from tests.support.writers import assert_nothing_lost, load_on
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:

@@ -6,8 +6,6 @@ import pytest
 
 from tests.support.cluster import NAMES, Cluster, cluster_in, nodes_in, wait_for
 
-pytestmark = pytest.mark.thorough
-
 
 def wait_addresses(cluster: Cluster) -> None:
     """Wait until each node knows the present addresses of all."""

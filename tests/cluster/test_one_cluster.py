@@ -3,12 +3,8 @@
 import json
 from pathlib import Path
 
-import pytest
-
 from tests.support.cluster import NAMES, Node, nodes_in, wait_for
 from tests.support.processes import CLOUDCTL, run
-
-pytestmark = pytest.mark.thorough
 
 
 def url(node: Node) -> str:

@@ -23,7 +23,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.thorough
 def test_a_stopped_leader_transfers_its_leadership_and_finishes_pending_requests(cluster: Cluster) -> None:
     with load_on(cluster, "one") as load:
         for _ in range(2):
@@ -47,7 +46,6 @@ def test_a_stopped_leader_transfers_its_leadership_and_finishes_pending_requests
         assert_nothing_lost(cluster, record.written)
 
 
-@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_a_rolling_restart_fails_no_operation_of_a_client(cluster: Cluster) -> None:
     client = TwistedClient([f"http://127.0.0.1:{port}" for port in cluster.ports], reactor=reactor)
@@ -84,7 +82,6 @@ async def use(client: TwistedClient, name: str, rounds: dict[str, int], running:
         await deferLater(reactor, 0.01)
 
 
-@pytest.mark.thorough
 def test_all_nodes_exit_with_0_when_they_are_stopped_at_the_same_time(cluster: Cluster) -> None:
     with load_on(cluster, "each") as load:
         load.wait_acknowledged(50)

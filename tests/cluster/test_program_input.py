@@ -11,8 +11,6 @@ import pytest
 from tests.support.cluster import nodes_in
 from tests.support.processes import PYTHON_M_CLOUDCTL, run
 
-pytestmark = pytest.mark.thorough
-
 windows = pytest.mark.skipif(sys.platform != "win32", reason="needs Windows: its cmd.exe, and names without case")
 in_each_command = pytest.mark.parametrize(
     "command",

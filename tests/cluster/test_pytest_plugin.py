@@ -94,7 +94,6 @@ def test_each_test_gets_an_empty_store_on_a_node_that_leaves_nothing_behind(tmp_
     assert list(temporary.iterdir()) == []
 
 
-@pytest.mark.thorough
 def test_keys_history_and_rules_are_reset_once_for_each_test_however_it_reaches_the_node(tmp_path):
     run_tests(tmp_path, IN_ANY_WAY)
 

@@ -169,7 +169,6 @@ def test_a_watch_shows_the_current_keys_and_then_each_change(kv: Any) -> None:
     assert next(kv.watch(key="test/a", after=first.revision)).value == b"2"
 
 
-@pytest.mark.thorough
 def test_after_a_restore_a_watch_that_began_with_the_current_keys_shows_what_is_different(kv: Any, server: str) -> None:
     kv.put("test/a", b"old")
     backup = httpx.get(f"{server}/raft/backup", follow_redirects=True).content
@@ -206,7 +205,6 @@ def test_a_write_with_the_fence_of_a_lost_lock_is_rejected(kv: Any) -> None:
             write()
 
 
-@pytest.mark.thorough
 def test_all_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
     with cluster_in(tmp_path, auth_token="secret") as cluster:
         for kind, node in product(CLIENTS, cluster.members.values()):
@@ -312,7 +310,6 @@ def test_a_free_lock_is_acquired_with_any_timeout(timeout_s: float) -> None:
         assert lock.fence == "test/lock:5"
 
 
-@pytest.mark.thorough
 def test_a_lock_is_renewed_while_it_is_held(server: str) -> None:
     with Client(server, timeout_s=TIMEOUT_S) as kv, kv.lock("test/lock", ttl=1):
         events = kv.watch(key="test/lock", initial=True)
@@ -320,7 +317,6 @@ def test_a_lock_is_renewed_while_it_is_held(server: str) -> None:
         assert renewed == ["put", "synced", "put", "put", "put"]
 
 
-@pytest.mark.thorough
 def test_a_lease_is_renewed_until_it_is_lost(server: str) -> None:
     with Client(server) as kv, pytest.raises(LeaseLost, match="is not held"), kv.lease(ttl=2) as lease:
         kv.put("leased", "1", lease=lease)
@@ -331,7 +327,6 @@ def test_a_lease_is_renewed_until_it_is_lost(server: str) -> None:
         assert "leased" not in kv
 
 
-@pytest.mark.thorough
 def test_an_asynchronous_lease_ends_with_its_block_and_the_block_with_the_lease(server: str) -> None:
     async def register() -> None:
         async with AsyncClient(server) as kv:
@@ -347,7 +342,6 @@ def test_an_asynchronous_lease_ends_with_its_block_and_the_block_with_the_lease(
     asyncio.run(register())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("in_other_task", [False, True])
 def test_an_asynchronous_block_that_outlives_its_lock_ends_with_an_error(server: str, in_other_task: bool) -> None:
     """The block has caught its cancellation, or the task that entered it has ended, like a web server's start-up hook."""
@@ -481,7 +475,6 @@ assert os.waitpid(child, 0)[1] == 0 and len(deletes) == 1
 """
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")
 @pytest.mark.parametrize("child", ["acquires", "leaves"])
 def test_a_process_that_was_forked_during_a_block_does_not_hold_the_lock(child: str) -> None:
@@ -500,7 +493,6 @@ assert Client(transport=found)["k"] == b"v"
 """
 
 
-@pytest.mark.thorough
 def test_the_clients_work_without_twisted() -> None:
     subprocess.run([sys.executable, "-c", WITHOUT_TWISTED], check=True, timeout=TIMEOUT_S)
 

@@ -70,7 +70,6 @@ class StrictClient(threading.Thread):
         return None
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("restarts", [3, 100])
 def test_no_connection_is_reset_while_nodes_are_restarted(tmp_path: Path, restarts: int) -> None:
     with cluster_in(tmp_path) as cluster:

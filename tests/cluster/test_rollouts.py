@@ -20,8 +20,6 @@ from tests.support.recording_program import STATUS_OF_FAILED_START
 from tests.support.services import Service, service_in
 from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
-pytestmark = pytest.mark.thorough
-
 posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signals")
 
 TOKEN = "of-the-administrator"

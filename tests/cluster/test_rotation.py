@@ -11,13 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import pytest
-
 from tests.support.certificates import Authority
 from tests.support.cluster import NAMES, Cluster, Node, cluster_in, wait_for
 from tests.support.processes import CLOUDCTL, run
-
-pytestmark = pytest.mark.thorough
 
 OLD_TOKEN, NEW_TOKEN, OLD_SECRET, NEW_SECRET = "old-token", "new-token", "the old secret", "the new secret"
 

@@ -22,8 +22,6 @@ from tests.support.recording_program import STATUS_AFTER_SIGTERM
 from tests.support.services import service_in
 from tests.support.terminal import in_namespaces
 
-pytestmark = pytest.mark.thorough
-
 posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has neither signals nor pseudo-terminals")
 linux = pytest.mark.skipif(sys.platform != "linux", reason="this needs Linux's /proc or its namespaces")
 in_both_modes = pytest.mark.parametrize("mode", [(), ("--restart",)], ids=["once", "restart"])

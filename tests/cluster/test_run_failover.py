@@ -4,8 +4,6 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
-
 from minicloud import Client
 from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import cluster_in
@@ -38,7 +36,6 @@ def state(number: object) -> dict[str, str]:
     return dict.fromkeys(("FIRST", "SECOND", "MOVED"), str(number))
 
 
-@pytest.mark.thorough
 def test_every_process_has_one_state_and_the_last_process_has_the_last(tmp_path: Path) -> None:
     admin_token = "t" * 32
     with ExitStack() as stack:

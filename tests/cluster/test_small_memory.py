@@ -10,7 +10,7 @@ from minicloud.client import StoreFull
 from tests.support.cluster import nodes_in
 from tests.support.processes import CLOUDCTL, TWISTD, run
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's ulimit -d")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's ulimit -d")
 
 MIB = 2**20
 SMALL = ("sh", "-c", 'ulimit -d 204800 && exec "$@"', "sh", *TWISTD)

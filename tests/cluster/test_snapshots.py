@@ -8,8 +8,6 @@ import pytest
 from tests.support.cluster import Cluster, Node, cluster_in, wait_for
 from tests.support.plain_http import Connection, Request
 
-pytestmark = pytest.mark.thorough
-
 CONNECTIONS = 64
 SEGMENT_BYTES = 16 * 1024 * 1024
 

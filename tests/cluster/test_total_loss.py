@@ -15,8 +15,6 @@ from tests.support.cluster import NAMES, wait_for
 from tests.support.ports import free_range
 from tests.support.processes import CLOUDCTL, NODE, begin, run
 
-pytestmark = pytest.mark.thorough
-
 
 class RecoveryOperator:
     """Has the folder ``prod``. A machine is a copy of a node's folder."""

@@ -23,8 +23,6 @@ from tests.support.cluster import NAMES, TIMEOUT_S, Node, cluster_in, nodes_in
 from tests.support.processes import NODE
 from tests.support.verdicts import expect_verdict, status
 
-pytestmark = pytest.mark.thorough
-
 
 def test_a_cluster_of_three_breaks_in_one_way_after_another(tmp_path: Path) -> None:
     with cluster_in(tmp_path, cluster_secret="the right secret") as cluster:

@@ -19,8 +19,6 @@ from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, 
 from tests.support.verdicts import expect_verdict, status
 from tests.support.with_token import with_token
 
-pytestmark = pytest.mark.thorough
-
 TOKEN = "the-token-of-the-administrator"
 
 MOST_COMMANDS = 6

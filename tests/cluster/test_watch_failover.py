@@ -3,8 +3,6 @@
 import threading
 from pathlib import Path
 
-import pytest
-
 from minicloud import Client
 from minicloud.client import WatchEvent
 from tests.support.cluster import TIMEOUT_S, cluster_in
@@ -22,7 +20,6 @@ def watch(servers: list[str], seen: list[WatchEvent]) -> None:
                 return
 
 
-@pytest.mark.thorough
 def test_a_watch_shows_every_write_once_and_in_order_although_nodes_are_killed(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         servers = [f"127.0.0.1:{port}" for port in cluster.ports]

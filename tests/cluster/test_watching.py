@@ -6,8 +6,6 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-import pytest
-
 from tests.support.cluster import cluster_in, wait_for
 from tests.support.writers import load_on
 
@@ -65,7 +63,6 @@ class ResumingWatcher(threading.Thread):
         return self.events
 
 
-@pytest.mark.thorough
 def test_a_watcher_sees_every_write_once_and_in_order_although_its_nodes_are_killed(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()

@@ -40,7 +40,6 @@ async def assert_shown_only_by_the_switch(page: Page, element: str, *secrets: st
     await assert_hidden(page)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("key", "form"), [("password", "{}"), ("url", URL)])
 @pytest_twisted.ensureDeferred
 async def test_a_password_is_stored_changed_and_undone_unseen(

@@ -30,7 +30,6 @@ def needs(*names: str) -> list[pytest.MarkDecorator]:
     """Return the marks of tests that need these programs. They are skipped before any node starts."""
     missing = [name for name in names if shutil.which(name) is None]
     return [
-        pytest.mark.thorough,
         pytest.mark.skipif(sys.platform == "win32", reason="these tests need a POSIX shell and process groups"),
         pytest.mark.skipif(bool(missing), reason=f"not installed: {', '.join(missing)}"),
     ]

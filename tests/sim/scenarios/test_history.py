@@ -279,7 +279,6 @@ def test_a_former_leader_forgets_although_its_replaced_entries_are_ahead_of_the_
     check(world)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("crash", ["kill", "cut_power"])
 def test_a_former_leader_may_crash_at_any_file_operation_while_it_forgets(crash):
     for operations in range(200):

@@ -137,7 +137,6 @@ def test_the_warning_stays_while_another_program_keeps_the_damaged_segment_open(
     assert not leader.disk.files.exists(path)
 
 
-@pytest.mark.thorough
 def test_a_repair_is_retried_after_a_full_disk():
     world = used_world(snapshot_entries=5)
     leader = leader_of(world)
@@ -175,7 +174,6 @@ def test_a_bad_sector_is_damage_and_does_not_stop_the_node():
     write(world)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("operations", ["basic", "all", "programs"])
 @pytest.mark.parametrize("seed", range(10))
 def test_faults_raise_no_false_alarm(operations, seed):
