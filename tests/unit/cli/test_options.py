@@ -215,18 +215,15 @@ def test_usage_errors_exit_with_2_and_show_the_usage(cloudctl: Cloudctl, argumen
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (("set", "k", "v"), "Did you mean 'put'?"),
         (("keys",), "Did you mean 'list'?"),
-        (("ls",), "Did you mean 'list'?"),
         (("get", "k", "--endpoints", A), "Did you mean '--server'?"),
         (("get", "--prefix", "shop/"), "'cloudctl list PREFIX --values'."),
         (("get", "shop/", "--prefix"), "'cloudctl list PREFIX --values'."),
         (("list", "--prefix=shop/"), "'cloudctl list PREFIX'."),
+        (("ls", "--prefix=shop/"), "'cloudctl list PREFIX'."),
         (("watch", "--prefix", "shop/"), "'cloudctl watch PREFIX'."),
         (("export", "--prefix", "shop/"), "'cloudctl export PREFIX'."),
-        (("cp",), "Did you mean 'copy'?"),
         (("promote",), "Did you mean 'copy'?"),
-        (("mv",), "Did you mean 'move'?"),
         (("rename",), "Did you mean 'move'?"),
         (("grep",), "Did you mean 'find'?"),
         (("search",), "Did you mean 'find'?"),
@@ -239,6 +236,13 @@ def test_usage_errors_exit_with_2_and_show_the_usage(cloudctl: Cloudctl, argumen
 def test_commands_of_other_stores_get_a_hint(cloudctl: Cloudctl, arguments: tuple[str, ...], text: str) -> None:
     done = cloudctl(*arguments)
     assert (done.status, done.err.rstrip().endswith(text)) == (2, True)
+
+
+def test_the_usual_guesses_lead_to_their_commands_but_are_not_in_the_help(cloudctl: Cloudctl) -> None:
+    overview = cloudctl("--help").out.decode()
+    for guess, name in {"ls": "list", "cp": "copy", "mv": "move", "rm": "delete", "set": "put"}.items():
+        assert cloudctl("help", guess) == cloudctl(guess, "--help") == cloudctl(name, "--help")
+        assert f"\n  {name} " in overview and f"\n  {guess} " not in overview
 
 
 @pytest.mark.parametrize(("typo", "meant"), [("lsit", "list"), ("jion", "join"), ("remvoe", "remove")])

@@ -32,7 +32,8 @@ pytestmark = pytest.mark.usefixtures("cloudctl")
 
 
 @pytest.mark.parametrize(
-    "command", ["get", "put", "delete", "add", "list", "watch", "lock", "export", "delete --prefix"]
+    "command",
+    ["get", "put", "delete", "add", "list", "watch", "lock", "export", "delete --prefix", "ls", "rm --prefix"],
 )
 def test_every_command_for_keys_completes_keys(network: Network, command: str) -> None:
     network.serve(SERVER, page("users/ann", "users/ops/"))

@@ -1,4 +1,4 @@
-"""``apply`` of exports and backups, with the real routes on a simulated cluster."""
+"""``apply`` of exports and backups, and ``apply --merge``, with the real routes on a simulated cluster."""
 
 import json
 
@@ -106,3 +106,44 @@ def test_piped_properties_get_a_warning_and_keep_their_values(cloudctl, world, m
     pipe_in(monkeypatch, rb"db.url=jdbc\:h2")
     assert "--format properties" in cloudctl("apply", "-", "--prefix", "shop/", "--yes").err
     assert stored(cloudctl, "shop/") == {"db.url": r"jdbc\:h2"}
+
+
+def merge(cloudctl, monkeypatch, text, *options):
+    pipe_in(monkeypatch, text.encode())
+    return cloudctl("apply", "-", "--prefix", "shop/", "--merge", "--yes", *options)
+
+
+def test_a_merge_adds_and_changes_keys_and_deletes_none(cloudctl, world, monkeypatch):
+    for name in ("db/host", "mail"):
+        world.put(f"shop/{name}", b"old")
+    revision = world.revision()
+    done = merge(cloudctl, monkeypatch, "db: {host: new, port: 1}")
+    assert done.out == f"2 keys written, 0 deleted, revision {revision + 1}\n".encode()
+
+    empty = merge(cloudctl, monkeypatch, "")
+    assert (empty.status, "To accept that, add --allow-empty" in empty.err) == (1, True)
+    assert merge(cloudctl, monkeypatch, "", "--allow-empty").out == b"Nothing to change.\n"
+    assert stored(cloudctl, "shop/") == {"db/host": "new", "db/port": "1", "mail": "old"}
+
+
+def test_a_merge_adds_no_second_key_for_a_variable(cloudctl, world, monkeypatch):
+    for name in ("db/host", "MAIL_PORT", "cache/", "%C3%A9", "a-b", "a_b"):
+        world.put(f"shop/{name}", b"")
+    before = stored(cloudctl, "shop/")
+    for added, existing in {"DB_HOST": "db/host", "db.host": "db/host", "mail/port": "MAIL_PORT"}.items():
+        for options in ((), ("--dry-run",)):
+            refused = merge(cloudctl, monkeypatch, f"{added}: 1", *options)
+            assert (refused.status, stored(cloudctl, "shop/")) == (1, before)
+            assert f"'shop/{added}' would be added beside 'shop/{existing}'" in refused.err
+    # Markers and names beyond ASCII give no variable, and an existing clash is not the merge's fault.
+    assert merge(cloudctl, monkeypatch, "CACHE_: 1\nü: 1\na-b: 1\n").status == 0
+
+
+@pytest.mark.thorough
+def test_a_token_that_cannot_list_the_folder_can_merge_its_own_keys(cloudctl, network, monkeypatch):
+    world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    token = cloudctl("token", "create", "db", "--prefix", "shop/db/").out.decode().strip()
+    monkeypatch.setenv("AUTH_TOKEN", token)
+    assert cloudctl("list", "shop/").status == 1
+    assert merge(cloudctl, monkeypatch, "db: {host: new}").status == 0
+    assert world.value("shop/db/host") == b"new"

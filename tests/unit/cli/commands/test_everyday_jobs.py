@@ -4,9 +4,12 @@ import json
 import re
 
 import pytest
+from attrs import evolve
 
 from minicloud.cli.display.excerpts import excerpt
 from minicloud.kv.commands import Edit, Rewrite
+from tests.support.scripted_servers import document, problem
+from tests.unit.cli.in_process import SERVER, pipe_in
 from tests.unit.cli.real_routes import simulated_cluster
 from tests.unit.web.undoing import state
 
@@ -78,6 +81,12 @@ SLIPS = [
     ("copy staging shop --yes", 3, "'staging/' and 'shop/'"),
     ("copy staging/ shop/ --yes", 4, "--only-new"),
     ("copy staging/ shop/ --only-new --exact --yes", 2, "only one"),
+    ("copy staging/ shop/ --key host --yes", 4, "--overwrite"),
+    ("copy staging/ shop/ --key cache --key typo --yes", 3, "'staging/typo'"),
+    ("copy staging/ shop/ --key cache --exact --yes", 2, "either --key or --exact"),
+    ("copy staging shop --key cache --yes", 2, "must be folders"),
+    ("copy staging/ shop/ --key db/ --yes", 2, "the name of one key"),
+    ("move staging/ shop/ --key cache --yes", 2, "--key"),
     ("copy staging/ test/", 2, "--yes"),
     ("move staging/host shop/host --yes", 4, "cloudctl diff shop/host staging/host"),
     ("move staging/host shop --yes", 2, "'shop/host'"),
@@ -89,6 +98,51 @@ def test_a_slip_has_its_status_and_its_advice(cloudctl, world, settings):
         result = cloudctl(*command.split())
         assert (result.status, result.out, state(world)) == (status, b"", KEYS), command
         assert advice in result.err
+
+
+def test_a_copy_of_chosen_keys_leaves_all_others_alone(cloudctl, world, settings):
+    world.put("staging/db/pool", b"20")
+    world.put("staging/mail", b"smtp2")
+    revision = world.revision()
+    done = cloudctl("copy", "staging/", "shop/", "--key", "mail", "--key", "db/pool", "--overwrite", "--yes")
+    assert done.out == f"2 keys written, 0 deleted, revision {revision + 1}\n".encode()
+    shop = {key: value for key, value in state(world).items() if key.startswith("shop/")}
+    assert shop == {"shop/db/pool": b"20", "shop/host": b"DB-old", "shop/mail": b"smtp2", "shop/workers": b"8"}
+
+
+@pytest.mark.parametrize("has_new_follower", [False, True])
+@pytest.mark.parametrize(
+    ("command", "flag"), [("copy a/ b/ --key k --yes", "chosen"), ("apply - --prefix b/ --merge --yes", "merge")]
+)
+def test_a_node_without_the_flag_must_be_upgraded(cloudctl, network, monkeypatch, command, flag, has_new_follower):
+    """A new follower answers the dry run itself, so only the write reaches the old leader."""
+    change = {"key": "b/k", "action": "change", "value": "1", "previous_value": "0"}
+    planned = document({"written": 1, "deleted": 0, "revision": 7, "plan": "p", "changes": [change]})
+    refusal = problem(400, "bad_parameter", f"unknown parameter {flag!r}", unknown_parameter=flag)
+    network.serve(SERVER, *[planned] * has_new_follower, refusal)
+    pipe_in(monkeypatch, b"k=1")
+    done = cloudctl(*command.split())
+    assert (done.status, len(network.seen)) == (1, 1 + has_new_follower)
+    assert "needs minicloud 0.13 or later" in done.err and "Hint: upgrade all members" in done.err
+
+
+@pytest.mark.parametrize("command", ["copy shop/ new/", "move shop/ new/", "apply - --prefix new/"])
+def test_a_dry_run_is_a_check_that_succeeds(cloudctl, world, settings, monkeypatch, command):
+    def run(*options):
+        pipe_in(monkeypatch, b"k=1")
+        return cloudctl(*command.split(), "--yes", *options)
+
+    checked = run("--check")
+    assert (checked.status, b"+ new/" in checked.out) == (4, True)
+    assert run("--dry-run") == evolve(checked, status=0)
+    assert run("--dry-run", "--check") == checked
+    assert state(world) == KEYS
+
+
+def test_the_usual_guesses_do_their_jobs(cloudctl, world):
+    for line in ("set a 1", "cp a b --yes", "mv b c --yes", "rm a"):
+        assert cloudctl(*line.split()).status == 0
+    assert cloudctl("ls", "--values").out == b"c\t1\n"
 
 
 @pytest.mark.thorough(but_first=1)

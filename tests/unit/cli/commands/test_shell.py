@@ -104,12 +104,23 @@ def test_a_file_of_commands_exits_as_unavailable_only_if_it_has_written_nothing(
 
 
 @pytest.mark.parametrize(
-    "line", ["get k", "-o json get k", "-ojson --timeout=1s list", "lease show 7", "token list", "history-rule list"]
+    "line",
+    [
+        "get k",
+        "-o json get k",
+        "-o json ls",
+        "-ojson --timeout=1s list",
+        "lease show 7",
+        "token list",
+        "history-rule list",
+    ],
 )
 def test_a_line_that_only_reads_is_recognised(line: str) -> None:
     assert only_reads(split(line))
 
 
-@pytest.mark.parametrize("line", ["put get list", "--client backup put k v", "lease revoke 7", "token create list"])
+@pytest.mark.parametrize(
+    "line", ["put get list", "rm ls", "edit get", "--client backup put k v", "lease revoke 7", "token create list"]
+)
 def test_any_other_line_may_have_written(line: str) -> None:
     assert not only_reads(split(line))
