@@ -1,0 +1,129 @@
+"""What ``import``, ``delete --prefix`` and ``put`` tell a person, and spare a script."""
+
+import re
+from contextlib import redirect_stderr
+
+import pytest
+from attrs import evolve
+
+from minicloud.kv.commands import Edit, Rewrite
+from tests.support.scripted_servers import document, problem
+from tests.unit.cli.in_process import SERVER, RecordingTerminal, pipe_in
+from tests.unit.cli.pages import item, page
+from tests.unit.web.undoing import state
+
+EXCEPTIONS = "except for keys that expire or keep no history"
+
+
+@pytest.fixture
+def by_hand(cloudctl, terminal):
+    """Like ``cloudctl``, but stderr is a terminal. stdout is not."""
+
+    def run(*arguments):
+        with redirect_stderr(RecordingTerminal()) as messages:
+            return evolve(cloudctl(*arguments), err=messages.getvalue())
+
+    return run
+
+
+def store(world, *keys):
+    world.apply(Rewrite(tuple(Edit(key, 0, b"old") for key in keys)))
+
+
+def follow_advice(cloudctl, messages):
+    assert cloudctl(*re.search(r"cloudctl (undo .*)", messages)[1].split(), "--yes").status == 0
+
+
+def test_an_import_says_that_it_replaces_values_and_how_to_get_them_back(cloudctl, by_hand, world, monkeypatch):
+    store(world, "prod/PASSWORD")
+    pipe_in(monkeypatch, b"PASSWORD=dev\nPOOL=5\n")
+    done = by_hand("import", "-", "--prefix", "prod/")
+    assert (done.status, done.out) == (0, b"2 keys written\n")
+    assert "replaces existing values" in done.err and EXCEPTIONS in done.err
+    follow_advice(cloudctl, done.err)
+    assert state(world) == {"prod/PASSWORD": b"old"}
+
+    pipe_in(monkeypatch, b"PASSWORD=dev\n")
+    assert cloudctl("import", "-").err == ""
+
+
+@pytest.mark.parametrize(
+    ("form", "content", "are_settings"),
+    [
+        ("json", '{"a": 1}', True),
+        ("yaml", "a: 1", True),
+        ("toml", "a = 1", True),
+        ("env", "a=1", True),
+        ("dotenv", "a=1", True),
+        ("properties", "a=1", True),
+        ("json", '[{"key": "a", "value": "1"}]', False),
+        ("yaml", "- {key: a, value: b}", False),
+        ("ndjson", '{"key": "a", "value": "1"}', False),
+    ],
+)
+def test_only_settings_get_the_remark_and_only_a_folder_the_merge(by_hand, monkeypatch, form, content, are_settings):
+    for prefix in ("prod/", "prod-"):
+        pipe_in(monkeypatch, content.encode())
+        done = by_hand("import", "-", "--format", form, "--prefix", prefix, "--dry-run")
+        assert (done.status, "replaces existing values" in done.err) == (0, are_settings)
+        assert ("apply --merge" in done.err) == (are_settings and prefix == "prod/")
+
+
+def test_a_delete_names_its_neighbours_and_its_undo(cloudctl, by_hand, world):
+    store(world, "prod/api/host", "prod/api-v2/host", "prod/api_key", "prod/web/host")
+    before = state(world)
+    done = by_hand("delete", "--prefix", "prod/api")
+    assert (done.status, state(world)) == (0, {"prod/web/host": b"old"})
+    assert "'prod/api' has no final slash, so it matched 'prod/api-v2/', 'prod/api_key'.\n" in done.err
+    assert EXCEPTIONS in done.err
+    follow_advice(cloudctl, done.err)
+    assert state(world) == before
+    assert cloudctl("delete", "--prefix", "prod/api").err == ""
+
+
+def test_a_delete_without_neighbours_gets_no_warning(by_hand, world):
+    store(world, "only/a", "session-1", "session-2", "whole/a/b", "whole/c")
+    for prefix in ("only", "session-", "whole/"):
+        assert by_hand("delete", "--prefix", prefix).err.startswith("To take this back")
+    assert by_hand("delete", "--prefix", "nothing").err == ""
+
+
+def test_a_folder_is_noticed_beyond_the_first_page(by_hand, network):
+    last = document({"items": [], "prefixes": [{"prefix": "api/", "count": 1}], "revision": 7, "next_cursor": None})
+    deleted = document({"revision": 8, "deleted": 2, "revisions": [8]})
+    network.serve(SERVER, page(item("api-1"), then="more"), last, deleted, problem(403, "forbidden"))
+    assert "so it matched 'api-1'.\n" in by_hand("delete", "--prefix", "api").err
+
+
+@pytest.mark.parametrize("command", ["delete --prefix app/", "import - --prefix app/"])
+def test_the_undo_brings_back_all_keys_but_its_exceptions(cloudctl, by_hand, world, monkeypatch, command):
+    cloudctl("history-rule", "set", "app/secret", "--versions", "0")
+    store(world, "app/host", "app/secret")
+    world.put("app/session?ttl=1h", b"old")
+    pipe_in(monkeypatch, b"host=new\nsecret=new\nsession=new\n")
+    follow_advice(cloudctl, by_hand(*command.split()).err)
+    assert world.value("app/host") == b"old"
+
+
+@pytest.mark.parametrize(
+    ("value", "has_remark"),
+    [
+        (b"hunter2\n", True),
+        (b"hunter2\r\n", True),
+        (b"8\n", True),
+        (b"{noop}hunter2\n", True),
+        (b"[::1]:5432\n", True),
+        (b"\xff\n", True),
+        (b"hunter2", False),
+        (b"two\nlines\n", False),
+        (b'{"a": 1}\n', False),
+        (b" [1]\r\n", False),
+    ],
+)
+def test_put_remarks_on_the_line_break_of_one_line(cloudctl, by_hand, network, monkeypatch, value, has_remark):
+    network.serve(SERVER, always=document({"key": "k", "revision": 4, "created": True}))
+    pipe_in(monkeypatch, value)
+    assert ("ends with a line break" in by_hand("put", "k", "-").err) == has_remark
+    pipe_in(monkeypatch, value)
+    assert cloudctl("put", "k", "-").err == ""
+    assert [seen.body for seen in network.seen] == [value, value]
