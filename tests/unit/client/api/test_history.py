@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.client import Conflict, ErrorResponse, ImportResult, LeftOutKey, NotKept
+from minicloud.client import Conflict, ErrorResponse, ImportResult, LeftOutKey, NotFound, NotKept
 from minicloud.web.settings import WebSettings
 from tests.sim.stage import leader_of
 from tests.support.scripted_servers import Network, document, problem
@@ -29,6 +29,34 @@ def real(network, monkeypatch):
 
     monkeypatch.setattr(Network, "advance", advance_both)
     return network.client(address)
+
+
+def test_a_merge_and_a_copy_touch_only_the_named_keys(network, real):
+    seen = network.result(real.import_detailed(LINES)).revision
+    assert network.result(real.copy("app/", "new/", keys=iter(["b"]))).written == 1
+    with pytest.raises(NotFound, match="app/c"):
+        network.result(real.copy("app/", "new/", keys=["a", "c"]))
+    with pytest.raises(ErrorResponse, match="at least one"):
+        network.result(real.copy("app/", "new/", keys=[]))
+
+    done = network.result(real.apply("app/", {"db": {"port": 1}}, merge=True, delete=["a"], if_revisions={"a": seen}))
+    assert (done.written, done.deleted) == (1, 1)
+    with pytest.raises(Conflict, match="new/b") as caught:
+        network.result(real.apply("", {"new/b": "3"}, merge=True, if_revisions={"new/b": 0}))
+    assert caught.value.problem.document["key"] == "new/b"
+    assert [item.key for item in network.result(real.page()).items] == ["app/b", "app/db/port", "new/b"]
+
+
+def test_names_that_would_be_misread_are_not_sent(network):
+    client = network.client("old:1")
+    for call, error in (
+        (lambda: client.apply("app/", {"a": 1}, delete=["b"]), ValueError),
+        (lambda: client.apply("app/", {"a": 1}, if_revisions={"a": 1}), ValueError),
+        (lambda: client.apply("app/", {}, merge=True, delete="ab"), TypeError),
+        (lambda: client.copy("app/", "new/", keys="ab"), TypeError),
+    ):
+        with pytest.raises(error, match=r"merge=True|a list of names"):
+            network.result(call())
 
 
 @pytest.mark.thorough
