@@ -5,6 +5,8 @@ from minicloud.kv.watch_buffer import Position
 from tests.sim.stage import ELECTION_S, isolate
 from tests.unit.consul.client import document, error, has_response, index_of
 
+PROXY = {"Minicloud-Proxy": "retries"}
+
 
 def test_a_key_wakes_only_for_its_own_changes(consul):
     index = consul.world.put("a")
@@ -108,10 +110,23 @@ def test_a_wait_ends_with_its_client_and_with_the_node(consul):
     assert (error(waiting.response())[0], node.watchers) == (500, 0)
 
 
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_removed_node_lets_a_proxy_repeat_only_its_reads(consul, role):
+    world = consul.world
+    path = f"kv/a?index={world.put('a')}"
+    direct = consul.blocked(path, node=role)
+    proxied = consul.blocked(path, node=role, headers=PROXY)
+    world.node().remove(world.id_of(role), force=False, timeout_s=10.0)
+    world.pass_time(ELECTION_S)
+    assert (error(direct.response())[0], error(proxied.response())[0]) == (500, 503)
+    assert world.begin("GET", "/v1/kv/a", PROXY, node=role).code == 503
+    assert world.begin("PUT", "/v1/kv/a", PROXY, b"new", node=role).code == 500
+
+
 @pytest.mark.parametrize(("event", "status"), [("stop", 503), ("partition", 500)])
-def test_a_proxy_gets_a_status_to_repeat_only_from_a_node_that_stops(consul, event, status):
+def test_a_proxy_may_repeat_a_read_after_a_stop_but_not_in_a_partition(consul, event, status):
     node_id = consul.world.id_of("follower")
-    waiting = consul.blocked(f"kv/a?index={consul.world.put('a')}", headers={"Minicloud-Proxy": "retries"})
+    waiting = consul.blocked(f"kv/a?index={consul.world.put('a')}", headers=PROXY)
     if event == "stop":
         consul.world.servers[node_id].shut_down(1)
     else:
