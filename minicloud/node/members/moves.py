@@ -21,7 +21,9 @@ def id_is_taken(member: Member) -> ChangeRejected:
     return ChangeRejected(
         f"The id {member.node_id} is taken: that member runs at {member.raft_addr}, with HTTP at {member.http_addr}. "
         "If you mean that member, it has joined already. A new node needs another node_id and an empty data folder. "
-        f"To move {member.node_id}, stop it, change its addresses, and start it."
+        f"To move {member.node_id}, stop it, change its addresses, and start it. "
+        f"If only its listed addresses are wrong, leave it running, run 'cloudctl remove {member.node_id}', "
+        "and repeat this join."
     )
 
 

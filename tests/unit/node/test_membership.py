@@ -121,7 +121,9 @@ def test_an_operator_cannot_give_a_running_member_another_address(name, has_join
     leader = elect(world, "n1")
     before = world.configuration.get(name)
     own_join = JoinRequest(name, *before.addresses)
-    with pytest.raises(ChangeRejected, match=f"The id {name} is taken"):
+    with pytest.raises(
+        ChangeRejected, match=f"The id {name} is taken.* 'cloudctl remove {name}', and repeat this join"
+    ):
         result(world, leader.node.join(evolve(own_join, **change), 10.0))
     result(world, leader.node.join(own_join, 10.0))
     assert world.configuration.get(name) == before
