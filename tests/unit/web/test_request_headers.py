@@ -95,6 +95,9 @@ def test_a_malformed_condition_is_not_ignored(world, line):
         ("application/json;q=0.5, application/x-ndjson", "application/x-ndjson"),
         ("application/json, application/x-ndjson;q=0.5", "application/json"),
         ("application/x-ndjson;q=0", "application/json"),
+        ("application/x-ndjson;q=high", "application/json"),
+        ("application/x-ndjson;q=0.5, */*", "application/x-ndjson"),
+        ("application/x-ndjson-seq", "application/json"),
     ],
 )
 def test_accept_chooses_between_a_page_and_an_export(world, accept, content_type):
