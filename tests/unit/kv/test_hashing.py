@@ -3,7 +3,17 @@
 import pytest
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Acquire, CreateToken, Delete, GrantLease, IdempotentRequest, Put, Stamped
+from minicloud.kv.commands import (
+    Acquire,
+    CreateToken,
+    Delete,
+    Edit,
+    GrantLease,
+    IdempotentRequest,
+    Put,
+    Rewrite,
+    Stamped,
+)
 from minicloud.kv.hashing import KINDS, hash_in_steps
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.store import Store
@@ -48,6 +58,11 @@ def test_a_difference_changes_only_the_hash_of_its_kind(kind):
     usual = hashes_of(store_of(COMMANDS.values()))
     odd = hashes_of(store_of((COMMANDS | {kind: replace(COMMANDS[kind], **CHANGES[kind])}).values()))
     assert [each for each in KINDS if usual[each] != odd[each]] == [kind]
+
+
+def test_keys_that_differ_only_in_their_flags_have_different_hashes():
+    stores = [store_of([Rewrite((Edit("color", 0, b"red", flags),))]) for flags in (0, 1, 2)]
+    assert len({hashes_of(store)["keys"] for store in stores}) == len(stores)
 
 
 def test_a_store_from_a_snapshot_has_the_same_hashes_despite_other_blocks():

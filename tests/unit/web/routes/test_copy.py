@@ -112,16 +112,16 @@ def test_expiring_keys_of_the_target_stay_and_are_named(world):
     assert (world.value("b/session"), world.value("c/new")) == (b"x", b"x")
 
 
-@pytest.mark.thorough(but_first=3)
+@pytest.mark.thorough(but_first=5)
 @pytest.mark.parametrize("after", ["the search", "the dry run"])
 @pytest.mark.parametrize(
     ("query", "meanwhile"),
     [
         ("move&mode=overwrite", Delete("b/same")),  # An opposite move does that.
+        ("mode=exact", Put("b/late", b"x")),
         ("move&mode=overwrite", Put("a/late", b"x")),
         ("move&mode=overwrite", Put("a/same", b"x")),
         ("move&mode=overwrite", Delete("a/same")),
-        ("mode=exact", Put("b/late", b"x")),
         ("mode=exact", Delete("b/same")),
         ("mode=only_new", Put("b/new", b"x")),
     ],
