@@ -1,0 +1,1 @@
+"""The parts of ``cloudctl edit``: the text that the user edits, its file, and the editor."""

@@ -1,0 +1,93 @@
+"""The file in which the user edits a draft. It is deleted only if that loses nothing."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from pathlib import Path
+
+import click
+
+from minicloud.cli.display.output import write_message
+from minicloud.cli.editing.drafts import Changes, Draft, EmptyText
+from minicloud.inputs.text import BadInput
+
+
+class DraftFile:
+    """A draft in a directory that only its owner can read, where the editor's swap file is safe, too."""
+
+    def __init__(self, draft: Draft, note: str) -> None:
+        """Create the file. Raises click.ClickException."""
+        self._draft = draft
+        self._note = note
+        try:
+            self.path = Path(tempfile.mkdtemp(prefix="cloudctl-edit-"), draft.file_name)
+        except OSError as error:
+            raise _cannot_create(error) from None
+        try:
+            self._replace(draft.text)
+        except OSError as error:
+            self._delete()
+            raise _cannot_create(error) from None
+        self.stored_text = draft.text
+        """A text that need not be kept, because the cluster has its values."""
+        self.was_editor_interrupted = False
+
+    def read(self) -> bytes:
+        """Return what the editor has saved. Raises click.ClickException."""
+        try:
+            return self.path.read_bytes()
+        except FileNotFoundError:
+            return b""
+        except OSError as error:
+            raise click.ClickException(f"cannot read {self.path}: {error.strerror or error}.") from None
+
+    def close(self) -> None:
+        """Keep the changes that are not written, and say where they are. If there are none, delete
+        the directory.
+        """
+        saved = self.read()
+        try:
+            changes = Changes() if saved == self.stored_text else self._draft.changes(saved)
+        except EmptyText:
+            changes = Changes()
+        except BadInput:
+            self._keep_whole()
+            return
+        if changes:
+            self._keep(changes)
+        elif self.was_editor_interrupted and any(other != self.path for other in self.path.parent.glob("*")):
+            # If the terminal is closed, vim and nano put the unsaved text beside the file.
+            write_message(f"The editor has left files in {self.path.parent}, which may have your unsaved text.")
+        else:
+            self._delete()
+
+    def _keep(self, changes: Changes) -> None:
+        try:
+            self._replace(self._draft.text_to_keep(changes))
+        except OSError:
+            self._keep_whole()
+            return
+        write_message(f"Your changes are kept in {self.path}")
+        for line in self._draft.how_to_continue(changes, str(self.path), self._note):
+            write_message(line)
+
+    def _keep_whole(self) -> None:
+        write_message(f"Your whole text, with any secrets, is kept in {self.path}")
+
+    def _replace(self, text: bytes) -> None:
+        """Replace the file in one step, so that a full disk leaves the old text. Raises OSError."""
+        with tempfile.NamedTemporaryFile(dir=self.path.parent, delete=False) as new:
+            new.write(text)
+        os.replace(new.name, self.path)
+
+    def _delete(self) -> None:
+        shutil.rmtree(self.path.parent, ignore_errors=True)
+        if self.path.parent.exists():  # On Windows, an editor that still runs can prevent it.
+            write_message(f"Warning: {self.path.parent} could not be deleted, and may have secrets.")
+
+
+def _cannot_create(error: OSError) -> click.ClickException:
+    advice = "Set the variable TMPDIR to a folder with enough room"
+    return click.ClickException(f"cannot create a file for the editor: {error.strerror or error}. {advice}.")

@@ -1,0 +1,164 @@
+"""The draft of a folder: its keys as YAML, as ``export`` writes them.
+
+The saved text is read more strictly than a file for ``apply``. Somebody who types a password after
+a colon does not think of YAML's rules, so a value must be stored as it was typed, or be refused.
+"""
+
+from __future__ import annotations
+
+import io
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+import click
+import yaml
+from attrs import frozen
+
+from minicloud.cli.display.output import named_keys
+from minicloud.cli.display.suggestions import suggested_command
+from minicloud.cli.editing.drafts import Changes, Draft, EmptyText, note_arguments
+from minicloud.cli.formats import documents, settings_files
+from minicloud.cli.formats.import_files import check_limits
+from minicloud.common.limits import MAX_APPLY_BYTES, MAX_APPLY_KEYS
+from minicloud.inputs.text import BadInput, TextFile, encoding_of
+
+if TYPE_CHECKING:
+    from minicloud.client import Item
+
+MAX_NAMED_LEFT_OUT = 20
+"""The comment names at most this many locks and expiring keys, so that the settings stay in sight."""
+
+_DOCUMENT_MARKER = re.compile(rb"^(?:---|\.\.\.)\n", re.MULTILINE)
+_COMMENT = re.compile(r"[ \t]+#")
+
+_LAST_LINE = b"# End of the folder\n"
+"""Without it, a last value of several lines would depend on how the editor ends the file."""
+
+
+@frozen(kw_only=True)
+class FolderDraft(Draft):
+    """The permanent keys of a folder."""
+
+    @classmethod
+    def of(cls, prefix: str, items: Iterable[Item]) -> FolderDraft:
+        """Raises click.ClickException as soon as the folder has more than one ``apply`` takes."""
+        values: dict[str, bytes] = {}
+        revisions: dict[str, int] = {}
+        left_out = []
+        size_bytes = 0
+        for item in items:
+            name = item.key.removeprefix(prefix)
+            revisions[name] = item.revision
+            is_consul_marker = item.key.endswith("/") and not item.value
+            if item.expires_in_s is not None or item.lease:
+                left_out.append(name)
+            elif not is_consul_marker:
+                values[name] = item.value or b""
+                size_bytes += len(name) + item.size_bytes
+            if len(revisions) > MAX_APPLY_KEYS or size_bytes > MAX_APPLY_BYTES:
+                limit = f"{MAX_APPLY_KEYS} keys or {MAX_APPLY_BYTES // 2**20} MiB"
+                raise click.ClickException(f"{prefix!r} has more than {limit}. Edit a subfolder or a single key.")
+        text = _yaml_file(_introduction(prefix, left_out), values)
+        return cls(prefix=prefix, values=values, revisions=revisions, text=text, file_name="settings.yaml")
+
+    def changes(self, saved: bytes) -> Changes:
+        """Return what the user has changed, added or removed. Raises BadInput and EmptyText."""
+        if saved == self.text:
+            return Changes()
+        typed = self._settings_in(saved)
+        if not typed:
+            advice = "To delete all keys, use 'cloudctl delete --prefix'"
+            raise EmptyText(f"The file has no settings, so nothing was changed. {advice}.")
+        changed = {name: value for name, value in typed.items() if value != self.values.get(name)}
+        for name, value in changed.items():
+            check_limits(self.prefix + name, value, 0)
+        return Changes(changed, deleted=tuple(name for name in self.values if name not in typed))
+
+    def _settings_in(self, saved: bytes) -> dict[str, bytes]:
+        # Name the encoding. Otherwise, a stored value in a file that Notepad has saved could be
+        # mistaken for text that PowerShell has garbled.
+        file = TextFile(io.BytesIO(saved), encoding_of(saved))
+        document, root = documents.parse_yaml(file, 0)
+        if document is None:
+            return {}
+        if not isinstance(document, dict):
+            raise BadInput("expected lines such as NAME: value, with a space after the colon")
+        text = file.text()
+        headings = set()
+        for name, node in _named_nodes(root):
+            _check_stored_as_typed(text, node)
+            if node.start_mark.index == node.end_mark.index and self._was_heading(name):
+                headings.add(name)
+        return {entry.key: entry.value for _, entry in documents.settings(document) if entry.key not in headings}
+
+    def _was_heading(self, name: str) -> bool:
+        """Return whether a name, such as ``db``, only stood above other keys, such as ``db/host``."""
+        return name not in self.values and any(old.startswith(f"{name}/") for old in self.values)
+
+    def text_to_keep(self, changes: Changes) -> bytes:
+        """Return only the changes. A later merge of all keys would revert other people's writes."""
+        comments = [f"Your changes in {self.prefix!r}."]
+        comments += [f"Still to delete: {self.prefix + name!r}" for name in changes.deleted]
+        return _yaml_file(comments, changes.values)
+
+    def how_to_continue(self, changes: Changes, path: str, note: str) -> list[str]:
+        """Suggest a merge, which shows the changes again. Name the deletions, which a merge lacks."""
+        lines = []
+        if changes.values:
+            arguments = f"{shlex.quote(path)} --prefix {shlex.quote(self.prefix)} --merge{note_arguments(note)}"
+            command = suggested_command(f"apply {arguments}")
+            lines.append(f"To compare them with the current values, and write them: {command}")
+        if changes.deleted:
+            lines.append(f"Still to delete: {named_keys([self.prefix + name for name in changes.deleted])}.")
+        return lines
+
+
+def _introduction(prefix: str, left_out: Sequence[str]) -> list[str]:
+    """Return the comments at the top of the draft."""
+    comments = [
+        f"The keys in {prefix!r}. Change, add or remove lines. Then save, and close the editor.",
+        "Removing a line deletes its key. To cancel, close the editor without saving.",
+    ]
+    comments += [f"Left out, because it expires or is a lock: {name!r}" for name in left_out[:MAX_NAMED_LEFT_OUT]]
+    if len(left_out) > MAX_NAMED_LEFT_OUT:
+        comments.append(f"... and {len(left_out) - MAX_NAMED_LEFT_OUT} more")
+    return comments
+
+
+def _yaml_file(comments: Sequence[str], values: Mapping[str, bytes]) -> bytes:
+    settings = [settings_files.Setting(name=name, key=name, value=value) for name, value in values.items()]
+    # Without the markers, a line that the user adds at the top or the end belongs to the document.
+    body = _DOCUMENT_MARKER.sub(b"", settings_files.dump("yaml", settings)) if settings else b""
+    return "".join(f"# {comment}\n" for comment in comments).encode() + body + _LAST_LINE
+
+
+def _named_nodes(mapping: yaml.MappingNode, path: str = "") -> Iterator[tuple[str, yaml.Node]]:
+    """Yield the node of each value and of each heading, with its name, such as ``db/host``."""
+    for key, node in mapping.value:
+        name = path + key.value
+        yield name, node
+        if isinstance(node, yaml.MappingNode):
+            yield from _named_nodes(node, f"{name}/")
+
+
+def _check_stored_as_typed(text: str, node: yaml.Node) -> None:
+    """Raise BadInput if YAML would alter a value. The error does not quote it: it may be a secret."""
+    start = node.start_mark
+    typed = text[start.index : node.end_mark.index]
+    if isinstance(node, yaml.MappingNode):
+        is_altered = bool(node.flow_style) or typed.startswith(("&", "!"))
+    elif not isinstance(node, yaml.ScalarNode):
+        is_altered = True  # A list would become JSON.
+    elif node.style:
+        is_altered = typed.startswith(("&", "!")) and not typed.startswith("!!binary")
+    elif not text[start.index - start.column : start.index].strip():
+        # YAML takes a line such as ``port:5432`` for the value of the heading above it.
+        raise BadInput("expected NAME: value, with a space after the colon", start.line + 1)
+    else:
+        is_null = node.tag.endswith(":null") and typed != ""
+        has_comment = _COMMENT.match(text, node.end_mark.index) is not None
+        is_altered = is_null or has_comment or typed != node.value
+    if is_altered:
+        raise BadInput("YAML would not store this value as you typed it; put it in single quotes", start.line + 1)
