@@ -1,6 +1,7 @@
 // Updates the tree and the panel when keys change.
 
 import { onClick } from "../dom.js";
+import { onKeyChanged, reloadFolder } from "../folder/view.js";
 import { showOutdated } from "./editor.js";
 import { reloadHistory } from "./history.js";
 import { showAtValue } from "./messages.js";
@@ -41,9 +42,11 @@ export function readAll() {
   refreshAll();
   readAgain();
   reloadHistory();
+  reloadFolder();
 }
 
 function collect(change) {
+  onKeyChanged(change.key);
   const isUpdate = change.isUpdate && changes.get(change.key)?.isUpdate !== false;
   changes.set(change.key, { ...change, isUpdate });
   treeTimer ||= setTimeout(showInTree, pauseOfTree());

@@ -5,8 +5,8 @@
 
 import { $ } from "../dom.js";
 
-const PARTS = ["no-key", "loading", "value-view", "no-value", "editor", "conflict", "history"];
-const LOCKED_BUTTONS = ["edit", "delete", "to-history", "key-copy", "key-rename", "no-value-history", "no-value-action", "save", "cancel", "compare", "keep-editing", "use-theirs", "overwrite"];
+const PARTS = ["no-key", "loading", "value-view", "no-value", "editor", "conflict", "history", "folder-view"];
+const LOCKED_BUTTONS = ["edit", "delete", "to-history", "key-copy", "key-rename", "no-value-history", "no-value-action", "save", "cancel", "compare", "keep-editing", "use-theirs", "overwrite", "folder-add", "folder-cancel", "folder-review"];
 const LOCKED_FIELDS = ["key", "value", "ttl", "note"];
 
 let step = 0;
@@ -74,7 +74,7 @@ export function focusInPanel(node) {
 
 /** On a small screen, shows either the "tree" or the "panel". */
 export function showSide(side) {
-  const wasInTree = $("tree").contains(document.activeElement);
+  const wasInTree = document.activeElement?.closest("#tree, #folder-show");
   $("keys-layout").dataset.shows = side;
   if (wasInTree && $("tree").offsetParent === null) $("to-tree").focus();
 }

@@ -26,6 +26,11 @@ export function scope() {
   return current;
 }
 
+/** Returns the prefix with which to list a folder. It is longer if the token reaches only some of the folder's keys. */
+export function listedPrefix(folder) {
+  return current.startsWith(folder) && !prefixes.some((prefix) => folder.startsWith(prefix)) ? current : folder;
+}
+
 /** Narrows the view if the error names other prefixes than those in use. Returns whether it did. */
 export function narrowAfter(error) {
   if (!(error instanceof ErrorResponse) || error.code !== "forbidden") return false;

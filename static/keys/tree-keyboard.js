@@ -22,11 +22,11 @@ const ACTIONS = {
     const { entry, isOpen } = controls.look(row);
     if (!entry?.isFolder) return;
     if (isOpen) controls.moveTo(row + 1);
-    else controls.act(row);
+    else controls.toggleAt(row);
   },
   ArrowLeft(controls, row) {
     const { entry, isOpen, folder } = controls.look(row);
-    if (entry?.isFolder && isOpen) return controls.act(row);
+    if (entry?.isFolder && isOpen) return controls.toggleAt(row);
     const parent = controls.rowOfFolder(folder);
     if (parent >= 0) controls.moveTo(parent);
   },

@@ -19,13 +19,14 @@ const MAX_FOLLOWED = 10;
 let root = new Folder("", "/");
 /** The last focused row: {name, isFolder}, or null. */
 let active = null;
-let selectedKey = null;
+/** The key or folder in the panel: {name, isFolder}, or null. */
+let selected = null;
 /**
  * A row to focus once it is loaded: {row, from, followed}, or null.
  * The row is focused only if the element `from` still has the focus. `followed` counts the pages loaded so far.
  */
 let pendingFocus = null;
-/** The key from the URL, until the tree has scrolled to it. */
+/** The key or folder from the URL, until the tree has scrolled to it: {name, isFolder}, or null. */
 let pendingKey = null;
 let frame = 0;
 /** The page requests in flight. */
@@ -34,7 +35,10 @@ let handlers = null;
 /** Maps row ids to the elements in the document. */
 const shown = new Map();
 
-/** Calls `onKey(key)` when the user selects a key, `onChange()` after drawing, and `onError(error)` if a page could not be loaded. */
+/**
+ * Calls `onKey(key)` or `onFolder(prefix)` when the user selects a row, `onChange()` after drawing,
+ * and `onError(error)` if a page could not be loaded.
+ */
 export function startTree(callbacks) {
   handlers = callbacks;
   const tree = $("tree");
@@ -84,9 +88,9 @@ export function changeTree(change) {
   draw();
 }
 
-export function markSelected(key) {
-  selectedKey = key;
-  if (key !== null && isInTree(key)) active = { name: key, isFolder: false };
+export function markSelected(name, isFolder = false) {
+  selected = name === null ? null : { name, isFolder };
+  if (rowOfEntry(selected) >= 0) active = selected;
   draw();
 }
 
@@ -94,16 +98,16 @@ export function isInTree(key) {
   return rowOf(root, key, false) >= 0;
 }
 
-export function reveal(key) {
-  pendingKey = key;
+export function reveal(name, isFolder) {
+  pendingKey = { name, isFolder };
   if (requests.count === 0 && root.pages[0].readAt !== null) revealNext();
 }
 
 function revealNext() {
   if (pendingKey === null) return;
-  const found = openPath(root, pendingKey);
+  const found = openPath(root, pendingKey.name, pendingKey.isFolder);
   if (found !== null) showRowAt(found.row, root.rows);
-  if (found?.isFound) active = { name: pendingKey, isFolder: false };
+  if (found?.isFound) active = pendingKey;
   if (found === null || found.isFound) pendingKey = null;
   draw();
 }
@@ -113,7 +117,7 @@ function revealNext() {
  * The row itself may be deleted or no longer loaded. Search results have no folders, so there the row's name decides.
  */
 export function activePrefix() {
-  const name = active?.name ?? selectedKey ?? "";
+  const name = active?.name ?? selected?.name ?? "";
   if (root.delimiter === "") return root.prefix || name.slice(0, name.lastIndexOf("/") + 1);
   let prefix = root.prefix;
   for (const { page } of everyPage(root)) {
@@ -184,8 +188,8 @@ function addActive(rows, from, upTo) {
 function activeRow() {
   const focused = rowOfEntry(active);
   if (focused >= 0) return focused;
-  const selected = rowOfEntry(selectedKey === null ? null : { name: selectedKey, isFolder: false });
-  return selected >= 0 ? selected : firstVisible();
+  const selectedRow = rowOfEntry(selected);
+  return selectedRow >= 0 ? selectedRow : firstVisible();
 }
 
 function rowOfEntry(entry) {
@@ -211,7 +215,7 @@ function updateRows(rows, view) {
       row: row.index,
       open: row.entry !== null && row.page.open.has(row.entry.name),
       active: row.index === activeIndex,
-      selected: row.entry !== null && !row.entry.isFolder && row.entry.name === selectedKey,
+      selected: row.entry !== null && row.entry.name === selected?.name && row.entry.isFolder === selected.isFolder,
       waitingText: row.page.failed ? "Not loaded" : "Loading…",
     });
   }
@@ -282,13 +286,21 @@ function lastLoaded(row) {
 }
 
 function act(index) {
+  const entry = toggleAt(index);
+  if (entry === null) return;
+  if (entry.isFolder) handlers.onFolder(entry.name);
+  else handlers.onKey(entry.name);
+}
+
+/** Makes a row the active one, and opens or closes it if it is a folder. Returns its entry, or null if it is not loaded. */
+function toggleAt(index) {
   [pendingKey, pendingFocus] = [null, null];
   const { page, entry } = rowAt(root, index);
-  if (entry === null) return;
+  if (entry === null) return null;
   active = { name: entry.name, isFolder: entry.isFolder };
   if (entry.isFolder) toggle(page, entry);
-  else handlers.onKey(entry.name);
   draw();
+  return entry;
 }
 
 function toggle(page, entry) {
@@ -300,6 +312,7 @@ const controls = {
   activeRow,
   moveTo,
   act,
+  toggleAt,
   visibleRows: () => Math.max(1, viewport(root.rows).count - 2),
   /** Yields {row, name} for each loaded row. */
   *names() {

@@ -1,0 +1,141 @@
+// The unsaved edits of a folder's table. A draft keeps the values and revisions with which it began.
+
+import { $, onClick, setText, showMessage } from "../dom.js";
+import { keyCount } from "../text.js";
+import { actionOf, newEntry } from "./entries.js";
+import { editableRow } from "./row.js";
+
+/** @import { Entry, Item } from "./entries.js" */
+
+/**
+ * @typedef {object} Draft
+ * @property {string} prefix
+ * @property {Map<Entry, HTMLTableRowElement>} rows
+ * @property {string} note
+ * @property {boolean} mayBeSaved Whether a save has had an unknown outcome.
+ */
+
+const body = /** @type {HTMLElement} */ ($("folder-rows"));
+
+/** @type {Draft | null} */
+let current = null;
+
+export function startDraft() {
+  onClick("folder-add", () => {
+    if (current === null) return;
+    drawRow(current, newEntry("", null)).querySelector("textarea")?.focus();
+  });
+  addEventListener("beforeunload", (event) => {
+    if (isDraftDirty()) event.preventDefault();
+  });
+}
+
+export function currentDraft() {
+  return current;
+}
+
+export function isDraftDirty() {
+  return current !== null && changedEntries(current).length > 0;
+}
+
+/** @param {Draft} draft */
+export function changedEntries(draft) {
+  return [...draft.rows.keys()].filter(actionOf);
+}
+
+/**
+ * @param {string} prefix
+ * @param {Item[]} items
+ */
+export function beginDraft(prefix, items) {
+  current = { prefix, rows: new Map(), note: "", mayBeSaved: false };
+  body.replaceChildren();
+  for (const item of items) drawRow(current, newEntry(item.key.slice(prefix.length), item));
+  $("folder-view")?.classList.add("editing");
+  showCount(current);
+}
+
+export function closeDraft() {
+  if (current === null) return;
+  current = null;
+  body.replaceChildren();
+  $("folder-view")?.classList.remove("editing");
+  say("none", "");
+}
+
+/**
+ * Shows a message beside the draft's buttons.
+ * @param {string} level
+ * @param {string} text
+ */
+export function say(level, text) {
+  showMessage("folder-problem", level, text);
+}
+
+/**
+ * Adds the entry's row to the table, or replaces it.
+ * @param {Draft} draft
+ * @param {Entry} entry
+ */
+export function drawRow(draft, entry) {
+  const row = editableRow(draft.prefix, entry, {
+    onInput: () => showCount(draft),
+    onChoice: (keepsMine) => choose(draft, entry, keepsMine),
+  });
+  const previous = draft.rows.get(entry);
+  if (previous === undefined) body.append(row);
+  else previous.replaceWith(row);
+  draft.rows.set(entry, row);
+  return row;
+}
+
+/**
+ * @param {Draft} draft
+ * @param {Entry} entry
+ * @param {boolean} keepsMine
+ */
+function choose(draft, entry, keepsMine) {
+  const theirs = entry.conflict?.theirs ?? null;
+  if (keepsMine) {
+    entry.stored = theirs;
+    entry.conflict = null;
+    drawRow(draft, entry);
+    showCount(draft);
+  } else {
+    useStored(draft, entry, theirs);
+  }
+  if (focusConflict()) return;
+  say("none", "");
+  $("folder-review")?.focus();
+}
+
+/**
+ * Replaces a row with the key as it is stored now. `stored` is null if the key does not exist.
+ * @param {Draft} draft
+ * @param {Entry} entry
+ * @param {Item | null} stored
+ */
+export function useStored(draft, entry, stored) {
+  if (stored === null) {
+    draft.rows.get(entry)?.remove();
+    draft.rows.delete(entry);
+  } else {
+    Object.assign(entry, newEntry(entry.name, stored));
+    drawRow(draft, entry);
+  }
+  showCount(draft);
+}
+
+/** Moves the focus to the first conflict. Returns whether there is one. */
+export function focusConflict() {
+  /** @type {HTMLElement | null} */
+  const button = body.querySelector(".choices button");
+  button?.focus();
+  return button !== null;
+}
+
+/** @param {Draft} draft */
+function showCount(draft) {
+  const { length } = changedEntries(draft);
+  setText("folder-changed", length > 0 ? `${keyCount(length)} changed, not saved yet` : "No changes yet");
+}

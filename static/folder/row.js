@@ -1,0 +1,216 @@
+// A row of a folder's table while the table is edited.
+
+import { element, setText } from "../dom.js";
+import { changeBox } from "../keys/diff-table.js";
+import { BROKEN_JSON, edgesRemark } from "../keys/guards.js";
+import { showText, spelledOut } from "../keys/names.js";
+import { smallButton } from "../lists/parts.js";
+import { followSwitch, isMasked } from "../values/masks.js";
+import { nameLink, readOnlyRow, rowOf, valueLink, valueText } from "./cells.js";
+import { actionOf, breaksJson, isWritten, textOf, tieOf, whyNoField } from "./entries.js";
+
+/** @import { Entry, Item } from "./entries.js" */
+
+/**
+ * @typedef {object} Handlers
+ * @property {() => void} onInput Called after the row has changed its entry.
+ * @property {(keepsMine: boolean) => void} onChoice Called when the user settles a conflict.
+ */
+
+/** Only for browsers without `field-sizing`: about how many characters fit into a field's line. */
+const LINE_CHARACTERS = 48;
+
+/**
+ * @param {string} prefix
+ * @param {Entry} entry
+ * @param {Handlers} handlers
+ */
+export function editableRow(prefix, entry, { onInput, onChoice }) {
+  const { stored } = entry;
+  if (stored !== null && tieOf(stored)) return readOnlyRow(prefix, stored);
+  const label = stored === null ? "the new key" : spelledOut(entry.name);
+  const remark = element("p", "remark");
+  const conflict = element("div");
+  const deleteButton = smallButton("", toggleDeleted);
+  const name = stored === null ? nameField(entry, changed) : nameLink(prefix, stored.key);
+  const value = valueControl(entry, label, changed);
+  const row = rowOf(name, [value, remark, conflict], deleteButton);
+  // Tab goes from value to value.
+  if (stored !== null) name.tabIndex = -1;
+
+  function toggleDeleted() {
+    entry.isDeleted = !entry.isDeleted;
+    entry.conflict = null; // The next review finds it again, if the row is still sent.
+    changed();
+  }
+
+  function changed() {
+    draw();
+    onInput();
+  }
+
+  function draw() {
+    row.dataset.action = entry.isDeleted ? "delete" : actionOf(entry);
+    value.disabled = entry.isDeleted;
+    if (name instanceof HTMLTextAreaElement) name.disabled = entry.isDeleted;
+    setText(deleteButton, entry.isDeleted ? "Keep" : "Delete");
+    deleteButton.ariaLabel = `${deleteButton.textContent} ${label}`;
+    showRemark(remark, entry);
+    conflict.replaceChildren(...conflictBox(prefix, entry, onChoice));
+  }
+
+  draw();
+  return row;
+}
+
+/**
+ * @param {HTMLElement} node
+ * @param {Entry} entry
+ */
+function showRemark(node, entry) {
+  const edges = isWritten(entry) ? edgesRemark(textOf(entry)) : "";
+  const text = breaksJson(entry) ? BROKEN_JSON : edges;
+  if (text !== "") node.role = "status";
+  showText(node, text);
+  // A remark comes and goes with each word that is typed. Its line stays, so that no row jumps.
+  node.classList.toggle("reserved", node.role !== null && isWritten(entry));
+}
+
+/**
+ * @param {Entry} entry
+ * @param {() => void} onInput
+ */
+function nameField(entry, onInput) {
+  const field = textField(entry.name, "Name of the new key", (text) => {
+    entry.name = text.trim();
+    entry.conflict = null; // It was about another key.
+    onInput();
+  });
+  field.placeholder = "Name";
+  field.addEventListener("keydown", (event) => {
+    if (!isPlainEnter(event)) return;
+    field.closest("tr")?.cells[1].querySelector("textarea")?.focus();
+  });
+  return field;
+}
+
+/**
+ * Returns the field of a value, or what stands in for it. No field ever holds a mask: a secret gets
+ * its field, with the real text, when the user presses "Change".
+ * @param {Entry} entry
+ * @param {string} label
+ * @param {() => void} onInput
+ * @returns {HTMLFieldSetElement}
+ */
+function valueControl(entry, label, onInput) {
+  const { stored } = entry;
+  const control = Object.assign(element("fieldset"), { role: "none" });
+  if (stored !== null && entry.typed === null && whyNoField(stored)) {
+    control.append(valueLink(stored));
+    return control;
+  }
+  const field = textField(textOf(entry), `Value of ${label}`, (text) => {
+    entry.typed = text;
+    onInput();
+  });
+  if (stored === null) field.placeholder = "Value";
+  const reveal = () => {
+    control.replaceChildren(field);
+    field.focus();
+    field.select();
+  };
+  followSwitch(control, () => {
+    const isCovered = stored !== null && entry.typed === null && isMasked(stored.key, stored.value);
+    control.replaceChildren(isCovered ? cover(stored, label, reveal) : field);
+  });
+  return control;
+}
+
+/**
+ * @param {Item} stored
+ * @param {string} label
+ * @param {() => void} onReveal
+ */
+function cover(stored, label, onReveal) {
+  const button = smallButton("Change", onReveal);
+  button.ariaLabel = `Change ${label}`;
+  button.title = "Shows the real value";
+  return element("div", "cover", valueText(stored), button);
+}
+
+/**
+ * Returns a textarea, because an <input> drops line breaks.
+ * @param {string} text
+ * @param {string} label
+ * @param {(text: string) => void} onInput
+ * @returns {HTMLTextAreaElement}
+ */
+function textField(text, label, onInput) {
+  /** @type {HTMLTextAreaElement} */
+  const field = element("textarea");
+  field.value = text;
+  field.ariaLabel = label;
+  field.rows = linesOf(text);
+  for (const name of ["autocomplete", "autocapitalize", "autocorrect"]) field.setAttribute(name, "off");
+  field.addEventListener("input", () => {
+    field.rows = linesOf(field.value);
+    onInput(field.value.toWellFormed());
+  });
+  // In a table, people press Enter when they are done with a cell.
+  field.addEventListener("keydown", (event) => {
+    if (isPlainEnter(event) && !field.value.trim().includes("\n")) event.preventDefault();
+  });
+  return field;
+}
+
+/** @param {KeyboardEvent} event */
+function isPlainEnter(event) {
+  return event.key === "Enter" && !event.shiftKey && !event.isComposing;
+}
+
+/** @param {string} text */
+function linesOf(text) {
+  const counts = text.split("\n").map((line) => Math.ceil(line.length / LINE_CHARACTERS) || 1);
+  return counts.reduce((sum, count) => sum + count);
+}
+
+/**
+ * Returns the elements that show both values of a conflict, and offer the choice.
+ * @param {string} prefix
+ * @param {Entry} entry
+ * @param {Handlers["onChoice"]} onChoice
+ */
+function conflictBox(prefix, entry, onChoice) {
+  if (entry.conflict === null) return [];
+  const { theirs } = entry.conflict;
+  const change = {
+    key: prefix + entry.name,
+    previous_value: theirs?.value,
+    previous_value_base64: theirs?.value_base64,
+    value: entry.isDeleted ? undefined : textOf(entry),
+  };
+  /**
+   * @param {string} text
+   * @param {boolean} keepsMine
+   */
+  const choice = (text, keepsMine) => {
+    const button = element("button", "small", text);
+    button.ariaLabel = `${text}: ${spelledOut(entry.name)}`;
+    button.addEventListener("click", () => onChoice(keepsMine));
+    return button;
+  };
+  const choices = element("div", "row actions choices", choice("Use theirs", false));
+  if (!tieOf(theirs)) choices.prepend(choice("Keep mine", true));
+  const sides = entry.isDeleted ? "− theirs, which you delete" : "− theirs, + mine";
+  return [changeBox(conflictTitle(entry, theirs), change, sides), choices];
+}
+
+/**
+ * @param {Entry} entry
+ * @param {Item | null} theirs
+ */
+function conflictTitle({ stored }, theirs) {
+  if (theirs === null) return "Deleted meanwhile";
+  if (tieOf(theirs)) return `This key ${theirs.lock ? "is a lock" : "expires"}, so the table cannot change it`;
+  return stored === null ? "This key already exists" : "Changed meanwhile";
+}

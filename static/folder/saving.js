@@ -1,0 +1,253 @@
+// Previews a draft, saves it as one revision, and finds its conflicts.
+
+import { ErrorResponse, isOutcomeUnknown, isRequestError, listValues, mergeKeys } from "../api.js";
+import { $, onClick } from "../dom.js";
+import { confirmSave, enteredNote } from "../keys/dialogs.js";
+import { risksForUndo } from "../keys/folder-risks.js";
+import { edgesRemark, hasPastedMask, PASTED_MASK } from "../keys/guards.js";
+import { errorPosition } from "../keys/json-errors.js";
+import { showAtValue, writeFailure } from "../keys/messages.js";
+import { isLocked, lockDuring } from "../keys/panel.js";
+import { listedPrefix } from "../keys/scope.js";
+import { report, showSaved } from "../pairs/outcome.js";
+import { pairBox, quoted } from "../pairs/parts.js";
+import { keyCount } from "../text.js";
+import { changedEntries, closeDraft, currentDraft, drawRow, focusConflict, say, useStored } from "./draft.js";
+import { actionOf, breaksJson, isWritten, textOf, tieOf } from "./entries.js";
+
+/** @import { Change } from "../pairs/parts.js" */
+/** @import { Draft } from "./draft.js" */
+/** @import { Entry, Item } from "./entries.js" */
+
+const EFFECTS = { add: "to create", change: "to change", delete: "to delete" };
+/** The columns of the table. */
+const [NAME, VALUE] = [0, 1];
+
+const body = /** @type {HTMLElement} */ ($("folder-rows"));
+
+/** @type {() => Promise<void>} */
+let onSaved;
+
+/** @param {() => Promise<void>} callback Shows the folder again, after its draft was saved. */
+export function startSaving(callback) {
+  onSaved = callback;
+  onClick("folder-review", review);
+  $("folder-view")?.addEventListener("keydown", (event) => {
+    const isCommand = event.ctrlKey || event.metaKey;
+    if (currentDraft() === null || !isCommand || !["Enter", "s"].includes(event.key)) return;
+    event.preventDefault();
+    $("folder-review")?.focus();
+    review();
+  });
+}
+
+async function review() {
+  const draft = currentDraft();
+  if (draft === null || isLocked() || !isReady(draft)) return;
+  say("none", "Loading the preview…");
+  body.inert = true; // What is typed during the write would be lost.
+  try {
+    await lockDuring(() => saveOrFindConflicts(draft));
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    const repeat = () => currentDraft() === draft && review();
+    say("bad", writeFailure(error, "It is safe to review and save again. Nothing is written twice.", repeat));
+    return;
+  } finally {
+    body.inert = false;
+    showAtValue("none", ""); // It may ask the user to wait for this write.
+  }
+  if (currentDraft() === draft && !focusConflict()) focusBrokenJson(draft);
+}
+
+/**
+ * Returns whether the draft can be saved. If not, says why, and focuses the field.
+ * @param {Draft} draft
+ */
+function isReady(draft) {
+  const entries = changedEntries(draft);
+  if (entries.length === 0) say("warn", "There is nothing to review: you have changed nothing.");
+  for (const entry of entries.filter(isWritten)) {
+    const fault = faultOf(draft, entry);
+    if (fault === null) continue;
+    say("bad", `Not saved: ${fault.text}`);
+    fieldOf(draft, entry, fault.column)?.focus();
+    return false;
+  }
+  return entries.length > 0;
+}
+
+/**
+ * @param {Draft} draft
+ * @param {Entry} entry
+ */
+function faultOf(draft, entry) {
+  const { name, stored } = entry;
+  if (hasPastedMask(stored?.value ?? "", textOf(entry))) {
+    return { column: VALUE, text: `in ${quoted(name)}, ${PASTED_MASK}` };
+  }
+  if (stored !== null) return null;
+  if (name === "") return { column: NAME, text: "a new key needs a name." };
+  const namesakes = [...draft.rows.keys()].filter((other) => other !== entry && other.name === name);
+  const isTaken = namesakes.some((other) => other.stored !== null || isWritten(other));
+  return isTaken ? { column: NAME, text: `${quoted(name)} already has a row in the table.` } : null;
+}
+
+/**
+ * @param {Draft} draft
+ * @param {Entry} entry
+ * @param {number} column
+ */
+function fieldOf(draft, entry, column) {
+  return draft.rows.get(entry)?.cells[column].querySelector("textarea");
+}
+
+/** @param {Draft} draft */
+function focusBrokenJson(draft) {
+  const entry = changedEntries(draft).find(breaksJson);
+  if (entry === undefined) return;
+  const position = errorPosition(textOf(entry));
+  const field = fieldOf(draft, entry, VALUE);
+  field?.setSelectionRange(position, position);
+  field?.focus();
+}
+
+/** @param {Draft} draft */
+async function saveOrFindConflicts(draft) {
+  let isSent = false;
+  try {
+    const entries = changedEntries(draft);
+    const edits = editsOf(entries);
+    if (!(await confirm(draft, entries, edits))) return say("none", "");
+    say("none", "Saving…");
+    isSent = true;
+    const { revision } = await mergeKeys({ prefix: draft.prefix }, edits, draft.note);
+    const where = draft.prefix && ` in ${quoted(draft.prefix)}`;
+    await finish(() => showSaved(`Saved ${keyCount(entries.length)}${where}`, revision));
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    if (isOutcomeUnknown(error)) {
+      // A failed preview has written nothing.
+      if (!isSent) return say("bad", `Not saved. ${/** @type {Error} */ (error).message} Try again.`);
+      draft.mayBeSaved = true;
+    }
+    const isConflict = error instanceof ErrorResponse && error.code === "conflict";
+    if (!isConflict || !(await findConflicts(draft))) throw error;
+  }
+}
+
+/**
+ * Returns the body of the merge.
+ * @param {Entry[]} entries
+ */
+function editsOf(entries) {
+  return {
+    values: Object.fromEntries(entries.filter(isWritten).map((entry) => [entry.name, textOf(entry)])),
+    delete: entries.filter((entry) => actionOf(entry) === "delete").map(({ name }) => name),
+    // A new row's key may exist, for example beyond the rows of a large folder. 0 means it must not.
+    if_revisions: Object.fromEntries(entries.map(({ name, stored }) => [name, stored?.revision ?? 0])),
+  };
+}
+
+/**
+ * Shows the preview, and returns whether the user wants to save.
+ * @param {Draft} draft
+ * @param {Entry[]} entries
+ * @param {object} edits
+ */
+async function confirm(draft, entries, edits) {
+  const { prefix } = draft;
+  /** @type {{changes: Change[]}} */
+  const { changes } = await mergeKeys({ prefix, dry_run: true }, edits);
+  const folder = { source: prefix, target: prefix };
+  const boxes = changes.map((change) => pairBox(folder, change, { title: change.key, what: EFFECTS[change.action] }));
+  const risks = await risksForUndo(listedPrefix(prefix) || changes[0].key);
+  const warnings = entries.filter(isWritten).flatMap(warningsFor);
+  if (!risks.mayUndo) warnings.push(risks.warning);
+  if ($("question")?.hasAttribute("open")) return false;
+  say("none", "");
+  const isConfirmed = await confirmSave(boxes, warnings.join(" "), draft.note, entries.some(breaksJson));
+  draft.note = enteredNote();
+  return isConfirmed;
+}
+
+/** @param {Entry} entry */
+function warningsFor(entry) {
+  if (breaksJson(entry)) return [`${quoted(entry.name)} is not valid JSON any more. Programs that read it may fail.`];
+  const edges = edgesRemark(textOf(entry));
+  return edges ? [`${quoted(entry.name)}: ${edges}`] : [];
+}
+
+/** @param {() => Promise<void> | void} showOutcome */
+async function finish(showOutcome) {
+  closeDraft();
+  await onSaved();
+  await showOutcome();
+  // The focused button has disappeared with the draft.
+  if (document.activeElement?.matches("body, #folder-review")) $("pair-outcome")?.focus();
+}
+
+/**
+ * Reads all changed keys again, because a 409 names only one key, and no value. Returns whether any
+ * of them has another revision by now.
+ * @param {Draft} draft
+ */
+async function findConflicts(draft) {
+  /** @type {Map<Entry, Item | null>} */
+  const outdated = new Map();
+  for (const entry of changedEntries(draft)) {
+    const theirs = await readItem(draft.prefix + entry.name);
+    if (theirs?.revision !== entry.stored?.revision || tieOf(theirs)) outdated.set(entry, theirs);
+  }
+  if (outdated.size === 0) return false;
+  let conflicts = 0;
+  for (const [entry, theirs] of outdated) {
+    if (isStoredAs(entry, theirs)) {
+      useStored(draft, entry, theirs);
+    } else {
+      conflicts += 1;
+      entry.conflict = { theirs };
+      drawRow(draft, entry);
+    }
+  }
+  if (conflicts > 0) {
+    const cause = draft.mayBeSaved ? "your earlier attempt or another client" : "another client";
+    say("warn", `Not saved: ${cause} has written ${keyCount(conflicts)} of these. Choose what to keep, and review again.`);
+  } else if (changedEntries(draft).length > 0) {
+    say("warn", `Your changes to ${keyCount(outdated.size)} are already stored. Review the rest again.`);
+  } else {
+    await finish(() => showAlreadyStored(draft, [...outdated.values()]));
+  }
+  return true;
+}
+
+/**
+ * @param {string} key
+ * @returns {Promise<Item | null>}
+ */
+async function readItem(key) {
+  const [first] = (await listValues({ prefix: key, limit: 1 })).items;
+  return first?.key === key ? first : null;
+}
+
+/**
+ * Whether a key is as the user wants it. After a lost response, that is the user's own write.
+ * @param {Entry} entry
+ * @param {Item | null} theirs
+ */
+function isStoredAs(entry, theirs) {
+  if (entry.isDeleted) return theirs === null;
+  return theirs?.value === textOf(entry) && !tieOf(theirs);
+}
+
+/**
+ * Offers an undo only if the keys seem to come from the user's earlier attempt.
+ * @param {Draft} draft
+ * @param {(Item | null)[]} items
+ */
+function showAlreadyStored(draft, items) {
+  const done = "Your changes are already stored";
+  const revisions = [...new Set(items.flatMap((item) => item?.revision ?? []))];
+  if (draft.mayBeSaved && revisions.length === 1) return showSaved(done, revisions[0]);
+  return report("ok", `${done}.`);
+}
