@@ -150,3 +150,24 @@ def test_hidden_values_leave_only_the_key() -> None:
     assert shown("a\nsecret", "b\nsecret", renderer) == ["~ k"]
     assert renderer.lines(KeyChange("k", "add", b"secret", None)) == ["+ k"]
     assert renderer.lines(KeyChange("k", "delete", None, b"secret")) == ["- k"]
+
+
+def test_other_line_ends_get_one_remark_and_hide_no_change() -> None:
+    unix = "".join(numbered(50))
+    windows = unix.replace("\n", "\r\n")
+    assert shown(unix, windows) == ["~ k:", r"    \ The line ends change from LF to CRLF."]
+    assert shown(windows, unix.replace("line 30", "other")) == [
+        "~ k:",
+        "    @@ -30,3 +30,3 @@",
+        "     line 29",
+        "    -line 30",
+        "    +other",
+        "     line 31",
+        r"    \ The line ends change from CRLF to LF.",
+    ]
+
+
+@pytest.mark.parametrize("old", ["a\nb\n", "a\r\nb\r\n", "a"])
+def test_mixed_line_ends_are_shown_line_by_line(old: str) -> None:
+    text = "\n".join(shown(old, "a\r\nb\n"))
+    assert r"\r" in text and "line ends" not in text
