@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain
 from typing import TYPE_CHECKING
 
 import click
-from attrs import evolve
+from attrs import evolve, frozen
 
 from minicloud.cli import exits
 from minicloud.cli.completion import suggest_keys
@@ -18,10 +20,20 @@ from minicloud.cli.display.masks import Masks, wants_masks
 from minicloud.cli.group import cli
 from minicloud.cli.invocation import Invocation, with_invocation
 from minicloud.cli.options import check_key, check_text, hide_secrets_option, show_secrets_option
-from minicloud.cli.reactor_thread import each
+from minicloud.cli.reactor_thread import each, wait
 
 if TYPE_CHECKING:
     from minicloud.client import Page
+
+
+@frozen
+class _Search:
+    """A search that the node has accepted."""
+
+    prefixes: Sequence[str]
+    pages: Iterable[Page]
+    is_limited: bool = False
+    """Whether the user has asked for all keys, but the token may read only ``prefixes``."""
 
 
 @cli.command(short_help="Search the names and the values of keys.")
@@ -29,7 +41,7 @@ if TYPE_CHECKING:
 @click.argument("prefix", default="", callback=check_text, shell_complete=suggest_keys)
 @click.option("--values", is_flag=True, help="Show the part of each value around the match, too.")
 @show_secrets_option
-@hide_secrets_option
+@hide_secrets_option(safer="omitting --values")
 @with_invocation
 def find(ctl: Invocation, text: str, prefix: str, values: bool, show_secrets: bool, hide_secrets: bool) -> int:
     """List the keys whose name or value contains TEXT, among those that begin with PREFIX, or among all keys.
@@ -37,36 +49,81 @@ def find(ctl: Invocation, text: str, prefix: str, values: bool, show_secrets: bo
     TEXT is literal, without wildcards, and case is ignored. The exit status is 3 if nothing is found.
     Do not search for a password: TEXT travels in the URL, which proxies log.
 
+    Without PREFIX, a token that is limited to some prefixes searches those. If that finds nothing, the exit status is 1,
+    because other keys may match.
+
     \b
     cloudctl find db-old
     cloudctl find db-old shop/ --values
     """
-    from minicloud.client import ErrorResponse
-
     masks_wanted = wants_masks(show_secrets=show_secrets, hide_secrets=hide_secrets)
     masks = Masks.for_stream(sys.stdout, masks_wanted, hide_values=False)
-    pages = each(ctl.client.pages(prefix, keys_only=not values, containing=text))
-    listing = Listing(_masked(pages, masks) if values else pages, limit=None)
+    search = _begin_search(ctl, text, prefix, values=values)
+    listing = Listing(_masked(search.pages, masks) if values else search.pages, limit=None)
     chosen = output.list_format(ctl.options.output)
-    try:
-        if values and chosen != "json":
-            _write_excerpts(listing, text, as_table=chosen == "table")
-        else:
-            listing.write(chosen, values)
-    except ErrorResponse as error:
-        if error.problem.code == "bad_parameter" and error.problem.detail.startswith("contains:"):
-            raise click.UsageError("TEXT must be one line of up to 1024 bytes of UTF-8, without tabs") from None
-        raise
+    if values and chosen != "json":
+        _write_excerpts(listing, text, as_table=chosen == "table")
+    else:
+        listing.write(chosen, values)
     masks.write_remark()
 
-    where = f" under {prefix!r}" if prefix else ""
+    where = f" under {' or '.join(map(repr, search.prefixes))}" if any(search.prefixes) else ""
+    if search.is_limited:
+        output.write_message(f"Your token may read only the keys{where}, so no others were searched.")
     if not listing.count:
         output.write_message(f"No key{where} has {text!r} in its name or value.")
-        return exits.NOT_FOUND
+        _remark_on_slips(ctl, text, search.prefixes)
+        return exits.ERROR if search.is_limited else exits.NOT_FOUND
     if output.is_terminal():
         advice = "" if values else " To see the values, add --values."
         output.write_message(f"Found in the name or value of {output.count_text(listing.count)}{where}.{advice}")
     return exits.OK
+
+
+def _begin_search(ctl: Invocation, text: str, prefix: str, *, values: bool) -> _Search:
+    """Search ``prefix``. If it is empty, and the token may not read all keys, search those that it may."""
+    from minicloud.cli.display.failures import usable_prefixes
+    from minicloud.client import ErrorResponse
+
+    def pages_of(searched: str) -> Iterator[Page]:
+        try:
+            yield from each(ctl.client.pages(searched, keys_only=not values, containing=text))
+        except ErrorResponse as error:
+            if error.problem.code == "bad_parameter" and error.problem.detail.startswith("contains:"):
+                raise click.UsageError("TEXT must be one line of up to 1024 bytes of UTF-8, without tabs") from None
+            raise
+
+    pages = pages_of(prefix)
+    try:
+        first_page = next(pages)
+    except ErrorResponse as error:
+        readable = _without_overlaps(usable_prefixes(error.problem))
+        if prefix or not readable:
+            raise
+        return _Search(readable, chain.from_iterable(map(pages_of, readable)), is_limited=True)
+    return _Search([prefix], chain([first_page], pages))
+
+
+def _without_overlaps(prefixes: Iterable[str]) -> list[str]:
+    """Sort prefixes, and drop those that lie inside another, so that no key is listed twice."""
+    outermost: list[str] = []
+    for prefix in sorted(prefixes):
+        if not prefix.startswith(tuple(outermost)):
+            outermost.append(prefix)
+    return outermost
+
+
+def _remark_on_slips(ctl: Invocation, text: str, prefixes: Sequence[str]) -> None:
+    """Say what else can explain that nothing was found, because that reads like an all-clear."""
+    from minicloud.client import ClientError
+
+    if any("*" in word for word in (text, *prefixes)):
+        output.write_message("Warning: * is no wildcard here, but a literal character. Try again without it.")
+    with suppress(ClientError):
+        if not any(wait(ctl.client.page(prefix, limit=1, keys_only=True)).items for prefix in prefixes):
+            named = " or ".join(map(repr, prefixes))
+            lack = f"no key begins with {named}" if any(prefixes) else "the cluster has no keys"
+            output.write_message(f"Warning: {lack}, so nothing was searched.")
 
 
 def _masked(pages: Iterable[Page], masks: Masks) -> Iterator[Page]:

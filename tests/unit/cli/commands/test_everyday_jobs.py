@@ -41,6 +41,34 @@ def test_find_searches_names_and_values_and_masks_before_it_cuts(cloudctl, setti
     assert [cloudctl("find", text).status for text in ("db.old", "", "a\nb")] == [3, 2, 2]
 
 
+def test_find_says_if_no_match_may_come_from_a_slip(cloudctl, world):
+    assert "the cluster has no keys" in cloudctl("find", "db-old").err
+    world.put("shop/host", b"db-new")
+    assert cloudctl("find", "db-old", "shop/").err == "No key under 'shop/' has 'db-old' in its name or value.\n"
+    slips = {"db shpo/": "no key begins with 'shpo/'", "db* shop/": "* is no wildcard", "db shop/*": "* is no wildcard"}
+    for words, remark in slips.items():
+        done = cloudctl("find", *words.split())
+        assert (done.status, done.out, remark in done.err) == (3, b"", True)
+
+
+def test_find_searches_all_that_a_limited_token_may_read(cloudctl, network, monkeypatch):
+    world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    world.apply(Rewrite(tuple(Edit(key, 0, value) for key, value in KEYS.items())))
+    rights = ("--prefix", "staging/", "--prefix", "shop/h", "--read-prefix", "shop/")
+    monkeypatch.setenv("AUTH_TOKEN", cloudctl("token", "create", "dev", *rights).out.decode().strip())
+    found = cloudctl("find", "host")
+    assert (found.status, found.out) == (0, b"shop/host\nstaging/host\n")
+    assert "may read only the keys under 'shop/' or 'staging/'" in found.err
+    assert len(json.loads(cloudctl("find", "host", "-o", "json").out)["items"]) == 2
+    assert [cloudctl("find", *words).status for words in (["hunter2"], ["hunter2", "shop/"], ["a\nb"])] == [1, 3, 2]
+    refused = cloudctl("find", "host", "secrets/")
+    assert (refused.status, refused.out) == (1, b"")
+
+
+def test_the_help_of_find_offers_no_option_that_find_lacks(cloudctl):
+    assert "hide-values" not in "".join(cloudctl("find", "--help").out.decode().split())
+
+
 @pytest.mark.parametrize("filler", [b"x", b"\n", b"\xff", "ß".encode()])
 def test_an_excerpt_is_one_short_line_with_the_match(filler):
     for before, after in ((0, 900), (900, 0), (900, 900), (3, 3)):
@@ -174,6 +202,28 @@ def test_an_undo_of_only_the_new_name_says_how_to_get_the_old_one(cloudctl, worl
     undone = cloudctl("undo", "shop/smtp", "--yes")
     cloudctl(*re.search(r"run 'cloudctl (.*)'", undone.err)[1].split(), "--yes")
     assert state(world) == KEYS
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("changed_since", ["unrelated", "shop/host", "shop/mail"])
+def test_an_apply_is_not_taken_for_a_move(cloudctl, world, settings, monkeypatch, changed_since):
+    """The new key has the value of a deleted one, but the host changes, too."""
+    pipe_in(monkeypatch, b"threads: 8\nhost: db-new\n")
+    cloudctl("apply", "-", "--prefix", "shop/", "--yes")
+    world.put(changed_since, b"later")
+    planned = cloudctl("undo", "shop/threads", "--dry-run")
+    assert (planned.out, "Hint" in planned.err) == (b"- shop/threads = 8\n", False)
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize(
+    "afterwards",
+    ["put staging/host edited", "put shop/host again", "put shop/host again --ttl 1h", "forget shop/host"],
+)
+def test_a_move_is_recognized_although_another_of_its_keys_has_changed(cloudctl, settings, afterwards):
+    cloudctl("move", "shop/", "staging/", "--overwrite", "--yes")
+    assert cloudctl(*afterwards.split()).status == 0
+    assert "seems to come from a move" in cloudctl("undo", "staging/mail", "--dry-run").err
 
 
 def test_a_shortened_preview_shows_the_values_that_are_lost(cloudctl, settings, monkeypatch):

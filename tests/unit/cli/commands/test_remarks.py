@@ -1,4 +1,4 @@
-"""What ``import``, ``delete --prefix`` and ``put`` tell a person, and spare a script."""
+"""What the commands that write say on stderr, mostly only to a person at a terminal."""
 
 import re
 from contextlib import redirect_stderr
@@ -7,9 +7,10 @@ import pytest
 from attrs import evolve
 
 from minicloud.kv.commands import Edit, Rewrite
-from tests.support.scripted_servers import document, problem
+from tests.support.scripted_servers import document, late, problem
 from tests.unit.cli.in_process import SERVER, RecordingTerminal, pipe_in
 from tests.unit.cli.pages import item, page
+from tests.unit.cli.real_routes import simulated_cluster
 from tests.unit.web.undoing import state
 
 EXCEPTIONS = "except for keys that expire or keep no history"
@@ -95,6 +96,7 @@ def test_a_folder_is_noticed_beyond_the_first_page(by_hand, network):
     assert "so it matched 'api-1'.\n" in by_hand("delete", "--prefix", "api").err
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("command", ["delete --prefix app/", "import - --prefix app/"])
 def test_the_undo_brings_back_all_keys_but_its_exceptions(cloudctl, by_hand, world, monkeypatch, command):
     cloudctl("history-rule", "set", "app/secret", "--versions", "0")
@@ -103,6 +105,38 @@ def test_the_undo_brings_back_all_keys_but_its_exceptions(cloudctl, by_hand, wor
     pipe_in(monkeypatch, b"host=new\nsecret=new\nsession=new\n")
     follow_advice(cloudctl, by_hand(*command.split()).err)
     assert world.value("app/host") == b"old"
+
+
+@pytest.mark.parametrize(("timeout", "advice"), [("1s", "command with --timeout 2m."), ("2m", "command.")])
+def test_a_delete_that_stops_half_way_says_what_to_do(cloudctl, network, timeout, advice):
+    network.serve(SERVER, always=late(network, 0.1, problem(504, "outcome_unknown")))
+    done = cloudctl("delete", "--prefix", "old keys/", "--timeout", timeout)
+    assert done.status == 6
+    assert f"some keys may be left. To delete them, repeat the {advice}" in done.err
+    assert "cloudctl undo --prefix 'old keys/' --at WHEN" in done.err
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("command", ["copy", "move"])
+def test_a_new_name_with_other_history_limits_gets_one_warning(cloudctl, by_hand, world, command):
+    store(world, "config/a", "config/audit/b", "config/audit/c", "existing/audit/b", "existing/audit/c")
+    for prefix in ("config/audit/", "alike/audit/"):
+        cloudctl("history-rule", "set", prefix, "--versions", "100", "--age", "365d")
+    for target in ("alike/", "existing/"):
+        assert "Warning" not in by_hand(command, "config/", target, "--dry-run").err
+    assert "Warning" not in cloudctl(command, "config/", "new/", "--dry-run").err
+    done = by_hand(command, "config/", "new/", "--yes")
+    assert (done.status, done.err.count("Warning")) == (0, 1)
+    assert "'config/audit/b' keeps up to 100 earlier versions, for 365d, but 'new/audit/b' will keep" in done.err
+
+
+@pytest.mark.thorough
+def test_a_token_that_cannot_read_the_rules_copies_without_a_warning(cloudctl, by_hand, network, monkeypatch):
+    store(simulated_cluster(network, monkeypatch, with_tokens=True), "app/a")
+    cloudctl("history-rule", "set", "app/a", "--versions", "100")
+    monkeypatch.setenv("AUTH_TOKEN", cloudctl("token", "create", "app", "--prefix", "app/").out.decode().strip())
+    done = by_hand("copy", "app/a", "app/b", "--yes")
+    assert (done.status, "Warning" in done.err) == (0, False)
 
 
 @pytest.mark.parametrize(
