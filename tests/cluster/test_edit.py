@@ -51,3 +51,9 @@ def test_a_hang_up_keeps_the_text_that_the_editor_rescues(node, tmp_path):
     person.wait_for(b"opened", then=b"\n")
     person.wait_for(b"may have your unsaved text", then=b"")
     assert (person.status(), kept(tmp_path)) == (130, {"value.txt": "old", "value.txt.save": "unsaved\n"})
+
+
+def test_an_editor_that_is_killed_keeps_its_swap_file(node, tmp_path):
+    person = edit_with(node, tmp_path, 'echo unsaved >"${0%/*}/.swp"; kill -KILL $$')
+    person.wait_for(b"status 137", b"may have your unsaved text", then=b"")
+    assert (person.status(), kept(tmp_path)) == (1, {"value.txt": "old", ".swp": "unsaved\n"})

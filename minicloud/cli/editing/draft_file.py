@@ -11,6 +11,7 @@ import click
 
 from minicloud.cli.display.output import write_message
 from minicloud.cli.editing.drafts import Changes, Draft, EmptyText
+from minicloud.cli.editing.editor import run_editor
 from minicloud.inputs.text import BadInput
 
 
@@ -32,10 +33,16 @@ class DraftFile:
             raise _cannot_create(error) from None
         self.stored_text = draft.text
         """A text that need not be kept, because the cluster has its values."""
-        self.was_editor_interrupted = False
+        self._has_editor_failed = False
 
-    def read(self) -> bytes:
-        """Return what the editor has saved. Raises click.ClickException."""
+    def edit_with(self, editor: list[str]) -> bytes:
+        """Run the editor, and return what it has saved. Raises click.ClickException and KeyboardInterrupt."""
+        self._has_editor_failed = True
+        run_editor(editor, self.path)
+        self._has_editor_failed = False
+        return self._read()
+
+    def _read(self) -> bytes:
         try:
             return self.path.read_bytes()
         except FileNotFoundError:
@@ -47,7 +54,7 @@ class DraftFile:
         """Keep the changes that are not written, and say where they are. If there are none, delete
         the directory.
         """
-        saved = self.read()
+        saved = self._read()
         try:
             changes = Changes() if saved == self.stored_text else self._draft.changes(saved)
         except EmptyText:
@@ -57,7 +64,7 @@ class DraftFile:
             return
         if changes:
             self._keep(changes)
-        elif self.was_editor_interrupted and any(other != self.path for other in self.path.parent.glob("*")):
+        elif self._has_editor_failed and any(other != self.path for other in self.path.parent.glob("*")):
             # If the terminal is closed, vim and nano put the unsaved text beside the file.
             write_message(f"The editor has left files in {self.path.parent}, which may have your unsaved text.")
         else:

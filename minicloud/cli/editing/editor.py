@@ -11,12 +11,18 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from minicloud.cli import exits, interrupts
 from minicloud.cli.processes import programs
+
+RESCUE_S = 2.0
+"""How long an editor may take to end by itself after a signal. A second signal could
+interrupt it while it saves the user's text.
+"""
 
 _STDERR = 2
 
@@ -72,6 +78,8 @@ def _wait_for(process: subprocess.Popen[bytes]) -> int:
     except KeyboardInterrupt:
         # We are told to end, for example because the terminal was closed. End the editor first, so
         # that it cannot save after our last look at the file.
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(RESCUE_S)
         process.terminate()
         process.wait()
         raise

@@ -50,7 +50,7 @@ def editor(monkeypatch):
                 assert old.encode() in path.read_bytes()
                 path.write_bytes(path.read_bytes().replace(old.encode(), new.encode()))
 
-    monkeypatch.setattr(edit, "run_editor", run_editor)
+    monkeypatch.setattr(draft_file, "run_editor", run_editor)
     yield lambda *scripted: runs.extend(scripted)
     assert not runs
 
