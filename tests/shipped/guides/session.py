@@ -10,6 +10,7 @@ All guides share one session, and so one cluster. The mark after the language of
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``admin``          the same, and the reader has that token in ``AUTH_TOKEN``
 ``confirmed``      the last command asks, and the reader agrees; the output leaves out the question
+``edit=s/a/b/``    the same, after the reader has made the changes of this sed script in the editor
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
 ``NAME.yaml``      save the block as this file, as for any mark with a dot
@@ -21,6 +22,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import time
 from collections.abc import Iterable
 from typing import Any
@@ -142,6 +144,8 @@ class Session:
             assert self._terminal.status == 0, (self._terminal.folder / "meanwhile.log").read_text(encoding="utf-8")
             return self._wait_for(example, printed)
         self.stop_endless_command()
+        if block.mark.startswith("edit="):
+            return self._run_with_editor(example)
         if "." in block.mark:
             (self._terminal.folder / block.mark).write_text(block.text, encoding="utf-8")
             return ""
@@ -152,7 +156,7 @@ class Session:
             return self._start_endless_command(example)
         self._stop_dev()
         if block.mark == "confirmed":
-            return self._run(evolve(example, block=evolve(block, text=f"{block.text.strip()} --yes")))
+            return self._run(_confirmed(example))
         if block.mark in ("token", "admin"):
             return self._run_with_token(example)
         if block.mark == "leader=node1":
@@ -181,6 +185,11 @@ class Session:
         output = self._terminal.paste(commands)
         assert example.output or self._terminal.status == 0, f"{example.place}: {commands}\n{output}"
         return output
+
+    def _run_with_editor(self, example: Example) -> str:
+        editor = shlex.join(["sed", "-i", example.block.mark.removeprefix("edit=")])
+        commands = self._script(_confirmed(example))
+        return self._terminal.paste(f"(export VISUAL={shlex.quote(editor)}\n{commands}\n)")
 
     def _run_with_token(self, example: Example) -> str:
         self._stop_or_start("stop=all")
@@ -284,6 +293,11 @@ class Session:
             if any(member["is_leader"] and member["last_contact_ms"] == 0 for member in view["members"]):
                 return view
         return {"members": []}
+
+
+def _confirmed(example: Example) -> Example:
+    """Return an example whose last command does not ask."""
+    return evolve(example, block=evolve(example.block, text=f"{example.block.text.strip()} --yes"))
 
 
 def _commands(nodes: Iterable[str]) -> list[str]:

@@ -168,9 +168,12 @@ def lose_all_nodes_and_rebuild(reader: Administrator, cluster: Cluster) -> None:
 
 
 def change_the_user_and_the_password(reader: Administrator) -> None:
-    """The file must change the key that ``put`` has written, and not add a second one beside it."""
-    (reader.folder / "secrets.yaml").write_text(reader.read("correct horse").block.text)
-    preview = reader.run(f"{reader.read('apply secrets.yaml').block.text.strip()} --yes")
+    quoted = "password: 'correct horse #2'"
+    assert f"`{quoted}`" in document.read(GUIDE)
+    editor = shlex.join(["sed", "-i", f"s/password: .*/{quoted}\\n  user: 'shop2'/"])
+    command = reader.read("cloudctl edit").block.text.strip()
+    preview = reader.run(f"VISUAL={shlex.quote(editor)} {command} --yes")
+    assert "+ secrets/shop/db/user" in preview
     assert "~ secrets/shop/db/password" in preview and "0 deleted" in preview
     assert "horse" not in preview and MARKER not in preview
     assert reader.run("cloudctl get secrets/shop/db/password").strip() == "correct horse #2"
