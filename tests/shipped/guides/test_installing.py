@@ -173,9 +173,10 @@ def test_a_later_commit_of_the_same_version_replaces_the_installed_one(
         assert (scripts.parent / "share/minicloud/configs" / name).exists()
 
 
-def test_the_table_has_the_commit_of_each_release() -> None:
+def test_the_table_has_the_commit_and_the_features_of_each_release() -> None:
     guide = (TOP / "docs/installing.md").read_text(encoding="utf-8")
-    assert re.findall(r"^\| ([\d.]+) \| `(\w+)` \|$", guide, re.MULTILINE) == list(reversed(RELEASES.items()))
+    rows = re.findall(r"^\| ([\d.]+) \| `(\w+)` \| \S.* \|$", guide, re.MULTILINE)
+    assert rows == list(reversed(RELEASES.items()))
 
 
 def test_a_release_is_installed_by_its_commit(tmp_path: Path) -> None:
