@@ -25,6 +25,7 @@ export function setText(target, text) {
 /** Shows a message in the element with this id. `level` is "none", "ok", "warn" or "bad". */
 export function showMessage(id, level, text) {
   $(id).dataset.level = level;
+  $(id).classList.toggle("filled", text !== ""); // WebKit misses changes of :empty within :has().
   setText(id, text);
 }
 

@@ -144,5 +144,6 @@ function showInHeader(failed) {
   const text = failed.length === 0 ? "" : `Failed or down: ${names.join(", ")}${more}`;
   setText("services-alert", text);
   setText("services-mark", failed.length === 0 ? "" : count(failed.length));
+  byId("to-services").classList.toggle("failed", failed.length > 0);
   byId("to-services").title = text;
 }
