@@ -204,7 +204,8 @@ export function showResult() {
   const isAll = prefix === "" && contains === "" && !isPartial;
   $("no-keys").hidden = !isEmpty || !isAll;
   $("no-match").hidden = !isEmpty || isAll;
-  const noMatch = contains ? `No ${inValues ? "name or value" : "name"} contains this text` : "No key begins with this text";
+  const under = prefix ? ` under “${spelledOut(prefix)}”` : "";
+  const noMatch = contains ? `No ${inValues ? "name or value" : "name"}${under} contains this text` : "No key begins with this text";
   setText("no-match-title", isPartial ? "The keys are not known yet" : noMatch);
   $("no-match-hint").hidden = contains !== "" || isPartial;
   $("search-values").hidden = $("in-values").checked || $("search").value === "" || isPartial;

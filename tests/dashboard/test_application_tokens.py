@@ -63,6 +63,8 @@ async def test_a_prefix_token_browses_searches_and_follows_each_of_its_prefixes(
 
     await page.fill("search", "ppl")
     await page.until_text("tree-count", "1 key contains")
+    await page.fill("search", "bank")
+    await page.until_text("no-match-title", "No name under “shop/” contains this text")
     await page.fill("search", "")
     await page.evaluate(
         "{ const list = document.getElementById('keys-prefix'); list.selectedIndex = 1; list.dispatchEvent(new Event('change')) }"
