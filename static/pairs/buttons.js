@@ -31,6 +31,6 @@ export function offerFolderRename() {
 }
 
 /** Returns the selected folder, or that of the selected key. Empty at the top of the tree. */
-function currentFolder() {
+export function currentFolder() {
   return activeFolder() ?? folderOf(activePrefix());
 }

@@ -6,9 +6,11 @@ import { compareKeys, spelledOut } from "../keys/names.js";
 import { SHOWN_CHANGES } from "../keys/undo.js";
 import { keyCount } from "../text.js";
 import { InputError, pairBox, quoted, tally } from "./parts.js";
+import { offerTicks } from "./ticks.js";
 
 /** @import { Job, Kind, Preview } from "./dialog.js" */
 /** @import { Change, Pair } from "./parts.js" */
+/** @import { Difference } from "./ticks.js" */
 
 /**
  * A key with its value. `name` is the part after the folder, and is empty for a single key.
@@ -19,9 +21,10 @@ const KEYS_PER_PAGE = 1000;
 
 /**
  * @param {Kind} kind
+ * @param {string[]} [ticked] The names that the user has ticked before.
  * @returns {Job}
  */
-export function comparing(kind) {
+export function comparing(kind, ticked = []) {
   return {
     kind,
     title: `Compare two ${kind}s`,
@@ -30,27 +33,29 @@ export function comparing(kind) {
     targetLabel: `Second ${kind} (+)`,
     modes: [],
     isReadOnly: true,
-    preview: compare,
+    preview: (pair, { signal }) => compare(pair, ticked, signal),
   };
 }
 
 /**
  * @param {Pair} pair
- * @param {{signal: AbortSignal}} options
+ * @param {string[]} ticked
+ * @param {AbortSignal} signal
  * @returns {Promise<Preview>}
  */
-async function compare(pair, { signal }) {
+async function compare(pair, ticked, signal) {
   const labels = {
     change: "different",
     delete: `only in ${spelledOut(pair.source)}`,
     add: `only in ${spelledOut(pair.target)}`,
   };
   const counts = { equal: 0, change: 0, delete: 0, add: 0 };
-  const boxes = [];
+  /** @type {Difference[]} */
+  const listed = [];
   for await (const { name, first, second } of matchedByName(pair, signal)) {
     const action = actionFor(first, second);
     counts[action] += 1;
-    if (action === "equal" || boxes.length === SHOWN_CHANGES) continue;
+    if (action === "equal" || listed.length === SHOWN_CHANGES) continue;
     /** @type {Change} */
     const change = {
       key: pair.target + name,
@@ -65,8 +70,10 @@ async function compare(pair, { signal }) {
     if (first && second && first.flags !== second.flags) {
       box.append(element("p", "", `The flags differ: ${first.flags ?? 0} and ${second.flags ?? 0}.`));
     }
-    boxes.push(box);
+    const folders = { change: [pair.source, pair.target], delete: [pair.source], add: [pair.target] }[action];
+    listed.push({ name, folders, box });
   }
+  const boxes = listed.map(({ box }) => box);
   if (!pair.source.endsWith("/")) return { summary: counts.equal ? "The keys are equal." : "The keys differ.", boxes };
   if (boxes.length === 0) return { summary: `The folders are equal. Each has ${keyCount(counts.equal)}.` };
   const differences = tally([
@@ -74,7 +81,9 @@ async function compare(pair, { signal }) {
     { number: counts.delete, what: labels.delete },
     { number: counts.add, what: labels.add },
   ]);
-  return { summary: `${keyCount(counts.equal)} equal, ${differences}`, boxes };
+  const controls = offerTicks(pair, listed, ticked);
+  const invitation = controls.length > 0 ? " Tick the keys that you want to copy." : "";
+  return { summary: `${keyCount(counts.equal)} equal, ${differences}${invitation}`, boxes, controls };
 }
 
 /**

@@ -5,15 +5,17 @@ import { risksForUndo } from "../keys/folder-risks.js";
 import { NAMED_KEYS, SHOWN_CHANGES } from "../keys/undo.js";
 import { mayWrite } from "../rights.js";
 import { count, keyCount } from "../text.js";
-import { showOutcome } from "./outcome.js";
-import { InputError, nameInSource, pairBox, quoted, tally } from "./parts.js";
+import { comparing } from "./comparing.js";
+import { continueWith } from "./dialog.js";
+import { showCopied } from "./outcome.js";
+import { InputError, jobButton, nameInSource, pairBox, quoted, tally } from "./parts.js";
 
 /** @import { Job, Kind, Preview } from "./dialog.js" */
 /** @import { Change, Pair } from "./parts.js" */
 
 /**
- * The parameters of POST /copy.
- * @typedef {Pair & {move?: true, mode?: string}} Query
+ * The parameters of POST /copy, and the names for its body if only some keys are copied.
+ * @typedef {Pair & {move?: true, mode?: string, keys?: string[]}} Query
  */
 
 /** What can happen to a key of the target. Losses come first, so a long preview cannot hide them. */
@@ -32,6 +34,27 @@ export function copying(kind) {
     targetLabel: `To ${kind}`,
     modes: kind === "folder" ? ["only_new", "overwrite", "exact"] : ["overwrite"],
     preview: (pair, { mode }) => preview({ ...pair, ...(mode && { mode }) }),
+  };
+}
+
+/**
+ * Returns the job that copies the keys which the user has ticked in a comparison.
+ * @param {{compared: Pair, keys: string[], leftOut: string[]}} choice `leftOut` are the ticked
+ *   names that the source lacks.
+ * @returns {Job}
+ */
+export function copyingChosen({ compared, keys, leftOut }) {
+  const goBack = () => continueWith(comparing("folder", [...keys, ...leftOut]), compared);
+  return {
+    ...copying("folder"),
+    title: `Copy ${keyCount(keys.length)}`,
+    hint: "Only the keys that you have ticked are copied. Nothing is deleted.",
+    modes: [],
+    preview: async (pair) => {
+      const shown = await preview({ ...pair, mode: "overwrite", keys });
+      const lacking = leftOut.length > 0 ? `Not in ${quoted(pair.source)}, and so left out: ${listOf(leftOut)}.` : "";
+      return { ...shown, warning: `${lacking} ${shown.warning}`.trim(), controls: [jobButton("Back", goBack)] };
+    },
   };
 }
 
@@ -79,15 +102,27 @@ async function preview(query) {
     summary: `Preview: ${counts}${kept}${query.move ? " Each old name is deleted." : ""}`,
     boxes: shown.map((change) => boxFor(query, change)),
     warning: [...warnings].join(" ").trim(),
+    controls: losesValues ? offerToChoose(query) : [],
     write: {
       label: writeLabel(query, planned),
       losesValues,
       send: async (note) => {
         const response = await copyKeys({ ...query, if_plan: planned.plan }, note);
-        await showOutcome(query, response.revision, skippedWarning(response.skipped ?? []));
+        await showCopied(query, response.revision, skippedWarning(response.skipped ?? []));
       },
     },
   };
+}
+
+/**
+ * Returns the button "Choose keys…" if the query copies a folder. The preview has no ticks of its
+ * own, because it lists only some of the keys that it would write.
+ * @param {Query} query
+ */
+function offerToChoose({ source, target, move }) {
+  if (move || !source.endsWith("/")) return [];
+  // The target comes first, so that its values are the old ones (−), as in the preview.
+  return [jobButton("Choose keys…", () => continueWith(comparing("folder"), { source: target, target: source }))];
 }
 
 /**
@@ -108,7 +143,7 @@ async function dryRun(query) {
     return await copyKeys({ ...query, dry_run: true });
   } catch (error) {
     if (error instanceof ErrorResponse && error.document.reason === "differs") {
-      throw new InputError(`${error.message} Choose above what should happen to such keys.`);
+      throw new InputError(`${error.message} Choose above what should happen to such keys.`, offerToChoose(query));
     }
     throw error;
   }
@@ -157,10 +192,14 @@ function keptSentence(kept) {
 
 /** @param {string[]} keys */
 function skippedWarning(keys) {
-  if (keys.length === 0) return "";
+  return keys.length === 0 ? "" : `Locks and expiring keys stay where they are: ${listOf(keys)}.`;
+}
+
+/** @param {string[]} keys */
+function listOf(keys) {
   const named = keys.slice(0, NAMED_KEYS).map(quoted);
   if (keys.length > named.length) named.push(`${count(keys.length - named.length)} more`);
-  return `Locks and expiring keys stay where they are: ${named.join(", ")}.`;
+  return named.join(", ");
 }
 
 /**

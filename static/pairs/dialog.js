@@ -2,7 +2,7 @@
 // the button that writes always belongs to the names on the screen.
 
 import { changeFailure, ErrorResponse, isRequestError, isUnauthorized } from "../api.js";
-import { $, onClick, setText, showMessage } from "../dom.js";
+import { $, element, onClick, setText, showMessage } from "../dom.js";
 import { readFailure } from "../keys/messages.js";
 import { askForToken } from "../token.js";
 import { MASK } from "../values/stand-ins.js";
@@ -31,6 +31,7 @@ import { forgetSuggestions, suggestFor } from "./suggestions.js";
  * @property {string} summary
  * @property {HTMLElement[]} [boxes] One element for each change.
  * @property {string} [warning]
+ * @property {HTMLElement[]} [controls] They lead to another job, such as "Choose keys…".
  * @property {Write} [write] Absent if there is nothing to write.
  */
 
@@ -44,6 +45,7 @@ const noteField = /** @type {HTMLInputElement} */ ($("pair-note"));
 const changeList = /** @type {HTMLElement} */ ($("pair-changes"));
 const previewButton = /** @type {HTMLElement} */ ($("pair-preview"));
 const writeButton = /** @type {HTMLElement} */ ($("pair-write"));
+const controlBar = element("div", "pair-controls");
 const modeFields = [...form.querySelectorAll("input")].filter(({ name }) => name === "mode");
 /** The header's switch is out of reach while the dialog is open, so the dialog repeats it. */
 const ownSwitch = /** @type {HTMLInputElement} */ ($("pair-secrets"));
@@ -57,6 +59,7 @@ let loading = new AbortController();
 let isWriting = false;
 
 export function startDialog() {
+  $("pair-close")?.parentElement?.before(controlBar);
   for (const field of [sourceField, targetField]) {
     field.addEventListener("focus", () => suggestFor(field.value, job.kind));
     field.addEventListener("input", () => suggestFor(field.value, job.kind));
@@ -78,6 +81,7 @@ export function startDialog() {
     if (event.detail > 1) event.preventDefault();
   });
   ownSwitch.addEventListener("change", () => headerSwitch.click());
+  changeList.addEventListener("click", offerSwitch); // Further rows of a value may have masks.
   onClick("pair-close", () => dialog.close());
   dialog.addEventListener("close", () => {
     if (!dialog.open) withdrawPreview();
@@ -90,9 +94,35 @@ export function startDialog() {
  */
 export function openDialog(chosen, source) {
   if (isWriting) return report("warn", "Wait until the current change has finished.");
+  // The target begins in the source's parent folder, which shows that it must be a full name.
+  const parent = folderOf(source.slice(0, -1));
+  showJob(chosen, { source, target: chosen.kind === "key" ? source : parent });
+  noteField.value = "";
+  forgetSuggestions();
+  dialog.showModal();
+  if (source === "") return sourceField.focus();
+  targetField.focus();
+  targetField.setSelectionRange(parent.length, targetField.value.length);
+}
+
+/**
+ * Replaces the job of the open dialog, and shows the new job's preview. The note stays.
+ * @param {Job} chosen
+ * @param {Pair} pair
+ */
+export function continueWith(chosen, pair) {
+  showJob(chosen, pair);
+  previewButton.focus();
+  loadPreview();
+}
+
+/**
+ * @param {Job} chosen
+ * @param {Pair} pair
+ */
+function showJob(chosen, { source, target }) {
   job = chosen;
   form.reset();
-  noteField.value = "";
   setText("pair-title", job.title);
   setText("pair-hint", job.hint);
   setText("pair-source-label", job.sourceLabel);
@@ -103,15 +133,8 @@ export function openDialog(chosen, source) {
     parentElement?.toggleAttribute("hidden", value !== "" && !job.modes.includes(value));
   }
   sourceField.value = source;
-  // The target begins in the source's parent folder, which shows that it must be a full name.
-  const parent = folderOf(source.slice(0, -1));
-  targetField.value = job.kind === "key" ? source : parent;
+  targetField.value = target;
   withdrawPreview();
-  forgetSuggestions();
-  dialog.showModal();
-  if (source === "") return sourceField.focus();
-  targetField.focus();
-  targetField.setSelectionRange(parent.length, targetField.value.length);
 }
 
 /**
@@ -144,7 +167,7 @@ async function loadPreview() {
     if (signal.aborted) return;
     const pressedButton = document.activeElement === previewButton;
     showPreview(preview);
-    if (pressedButton && preview.write) changeList.focus({ preventScroll: true });
+    if (pressedButton && previewButton.hidden) changeList.focus({ preventScroll: true });
     $("pair-warning")?.scrollIntoView({ block: "nearest" });
     $("pair-message")?.scrollIntoView({ block: "nearest" });
   } catch (error) {
@@ -154,20 +177,26 @@ async function loadPreview() {
 }
 
 /** @param {Preview} preview */
-function showPreview({ summary, boxes = [], warning = "", write }) {
+function showPreview({ summary, boxes = [], warning = "", controls = [], write }) {
   offered = write;
   showMessage("pair-message", "none", summary);
   setText("pair-warning", warning);
   changeList.replaceChildren(...boxes);
   changeList.hidden = boxes.length === 0;
-  ownSwitch.checked = headerSwitch.checked;
-  $("pair-secrets-switch")?.toggleAttribute("hidden", !ownSwitch.checked && !changeList.textContent.includes(MASK));
+  offerSwitch();
+  controlBar.replaceChildren(...controls);
   $("pair-write-form")?.toggleAttribute("hidden", !write);
-  previewButton.hidden = Boolean(write);
+  // Comparing again would remove the ticks.
+  previewButton.hidden = Boolean(write) || changeList.querySelector(".tick") !== null;
   writeButton.hidden = !write;
   writeButton.className = write?.losesValues ? "danger" : "primary";
   setText(writeButton, write?.label ?? "");
   setText("pair-close", job.isReadOnly ? "Close" : "Cancel");
+}
+
+function offerSwitch() {
+  ownSwitch.checked = headerSwitch.checked;
+  $("pair-secrets-switch")?.toggleAttribute("hidden", !ownSwitch.checked && !changeList.textContent.includes(MASK));
 }
 
 async function writeOffered() {
@@ -193,6 +222,7 @@ async function writeOffered() {
 function setWriting(now) {
   isWriting = now;
   form.inert = now;
+  controlBar.inert = now;
   writeButton.ariaDisabled = String(now);
 }
 
@@ -212,6 +242,7 @@ function showFailure(error, text) {
   if (isUnauthorized(error)) return waitForToken(error);
   if (dialog.open) showMessage("pair-message", "bad", text);
   else report("bad", text);
+  if (error instanceof InputError) controlBar.replaceChildren(...error.controls);
   $("pair-message")?.scrollIntoView({ block: "nearest" });
   if (!isRequestError(error) && !(error instanceof InputError)) throw error; // Logs the bug.
 }

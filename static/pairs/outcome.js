@@ -1,10 +1,11 @@
-// Reports a copy or a rename above the tree, and offers to undo it.
+// Reports a copy, a rename or a folder's saved edits above the tree, and offers to undo it.
 
-import { isRequestError, undo } from "../api.js";
+import { isRequestError, onWrite, undo } from "../api.js";
 import { $, onClick, showMessage } from "../dom.js";
 import { readAll } from "../keys/following.js";
 import { repeatValueSearch } from "../keys/search.js";
 import { undoRevisions } from "../keys/undo.js";
+import { keyCount } from "../text.js";
 import { quoted } from "./parts.js";
 
 /** @import { Query } from "./copying.js" */
@@ -14,16 +15,21 @@ const undoButton = /** @type {HTMLElement} */ ($("pair-undo"));
 
 /**
  * What the undo button takes back.
- * @type {Query & {revision: number}}
+ * @type {{revision: number, renamed?: Pair}}
  */
 let last;
 /** @type {(pair: Pair) => void} */
 let onRenamed;
+let isUndoing = false;
 
 /** @param {(pair: Pair) => void} callback Called after a rename, and after its undo. */
 export function startOutcome(callback) {
   onRenamed = callback;
   onClick("pair-undo", undoLast);
+  // After another write, "Undo…" would seem to take that write back.
+  onWrite(() => {
+    if (!isUndoing) report("none", "");
+  });
 }
 
 /**
@@ -37,21 +43,33 @@ export function report(level, text) {
 }
 
 /**
+ * Reports a copy or a rename.
  * @param {Query} query
  * @param {number} revision
  * @param {string} warning
  */
-export async function showOutcome(query, revision, warning) {
-  if (query.move) onRenamed(query);
+export function showCopied({ source, target, move, keys }, revision, warning) {
+  const what = keys ? `${keyCount(keys.length)} from ${quoted(source)}` : quoted(source);
+  const done = `${move ? "Renamed" : "Copied"} ${what} to ${quoted(target)}`;
+  return showSaved(done, revision, { warning, renamed: move && { source, target } });
+}
+
+/**
+ * Reports a revision that the user has written, and offers to undo it if that is possible.
+ * @param {string} done The start of a sentence, such as "Saved 3 keys".
+ * @param {number} revision
+ * @param {{warning?: string, renamed?: Pair}} [details]
+ */
+export async function showSaved(done, revision, { warning = "", renamed } = {}) {
+  if (renamed) onRenamed(renamed);
   readAll();
   repeatValueSearch();
   const isUndoable = await canUndo(revision);
-  const verb = query.move ? "Renamed" : "Copied";
-  const sentences = [`${verb} ${quoted(query.source)} to ${quoted(query.target)} at revision ${revision}.`];
+  const sentences = [`${done} at revision ${revision}.`];
   if (warning) sentences.push(warning);
-  if (query.move && !isUndoable) sentences.push("To get the old name back, rename again.");
+  if (renamed && !isUndoable) sentences.push("To get the old name back, rename again.");
   report(warning ? "warn" : "ok", sentences.join(" "));
-  last = { ...query, revision };
+  last = { revision, renamed };
   undoButton.hidden = !isUndoable;
 }
 
@@ -67,15 +85,21 @@ async function canUndo(revision) {
 }
 
 async function undoLast() {
-  const { source, target, move, revision } = last;
+  if (isUndoing) return;
+  const { revision, renamed } = last;
   // The undo begins by clearing the message. Ours must stay, because it explains the button.
   /** @type {typeof report} */
   const say = (level, text) => {
     if (text !== "") showMessage("pair-outcome", level, text);
   };
-  if (!(await undoRevisions([revision], say))) return;
+  isUndoing = true;
+  try {
+    if (!(await undoRevisions([revision], say))) return;
+  } finally {
+    isUndoing = false;
+  }
   if (document.activeElement === undoButton) $("pair-outcome")?.focus();
   undoButton.hidden = true;
-  if (move) onRenamed({ source: target, target: source });
+  if (renamed) onRenamed({ source: renamed.target, target: renamed.source });
   readAll();
 }

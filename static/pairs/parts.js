@@ -24,7 +24,28 @@ import { isSecretKey } from "../values/secrets.js";
  */
 
 /** The job cannot be done with what the user has entered. The message says why. */
-export class InputError extends Error {}
+export class InputError extends Error {
+  /**
+   * @param {string} message
+   * @param {HTMLElement[]} [controls] Buttons that offer another way.
+   */
+  constructor(message, controls = []) {
+    super(message);
+    this.controls = controls;
+  }
+}
+
+/**
+ * Returns a button that leads from a preview to another job.
+ * @param {string} label
+ * @param {() => void} act
+ * @returns {HTMLButtonElement}
+ */
+export function jobButton(label, act) {
+  const button = Object.assign(element("button", "", label), { type: "button" });
+  button.addEventListener("click", act);
+  return button;
+}
 
 /** @param {string} name */
 export function quoted(name) {

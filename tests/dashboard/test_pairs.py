@@ -2,63 +2,29 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser
 from tests.dashboard.held_responses import Requests
-from tests.dashboard.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.pairs_page import (
+    SHOP,
+    STAGING,
+    apply,
+    begin,
+    button,
+    open_keys,
+    preview,
+    values_in,
+    with_two_folders,
+)
 from tests.dashboard.real_node import MARKUP, TOKEN, new_token, open_view, send, until_diff
 from tests.support.cluster import Node
-
-SHOP = {"host": "db-1", "legacy": "on", "pool": "10"}
-STAGING = {"banner": MARKUP, "host": "db-2", "pool": "10"}
 
 
 @pytest.fixture
 def node(shared_node: Node) -> Node:
-    """The node with a history and two folders. All keys of these tests begin with "s"."""
-    send(shared_node, "DELETE", "/kv?prefix=s")
-    send(shared_node, "PUT", "/history-rules?prefix=")
-    apply(shared_node, "shop/", SHOP)
-    apply(shared_node, "staging/", STAGING)
-    return shared_node
-
-
-def apply(node: Node, folder: str, values: dict[str, str]) -> None:
-    body = json.dumps({"values": values}).encode()
-    send(node, "POST", f"/apply?prefix={folder}", body, Content_Type="application/json")
-
-
-def values_in(node: Node, folder: str) -> dict[str, str]:
-    items = send(node, "GET", f"/kv?prefix={folder}")["items"]
-    return {item["key"].removeprefix(folder): item["value"] for item in items}
-
-
-async def open_keys(browser: Browser, node: Node, token: str = TOKEN) -> KeysPage:
-    keys = await open_view(browser, node, "keys", token)
-    await keys.page.until(f"document.querySelector('.named-token') !== null && {FOLLOWING}")
-    return keys
-
-
-async def begin(browser: Browser, node: Node, job: str, source: str = "staging/") -> KeysPage:
-    """Select a key or a folder, and press the button of a job."""
-    keys = await open_keys(browser, node)
-    if source.endswith("/"):
-        await keys.open_folder(source)
-        await keys.page.click(f"folder-{job}")
-    else:
-        await keys.select(source)
-        await keys.page.click(f"key-{job}")
-    return keys
-
-
-async def preview(keys: KeysPage, target: str, expected: str = "Preview: ") -> None:
-    await keys.page.fill("pair-target", target)
-    await keys.page.press("Enter")
-    await keys.page.until_text("pair-message", expected)
+    return with_two_folders(shared_node)
 
 
 @pytest_twisted.ensureDeferred
@@ -312,3 +278,46 @@ async def test_large_folders_are_compared_in_full_on_a_phone(node: Node, browser
     await preview(keys, "shop/", "1,300 keys equal, 200 only in staging/, 1 only in shop/. Only the first 100")
     for box in ("document.documentElement", "document.getElementById('pair-dialog')"):
         assert await keys.page.evaluate(f"{box}.scrollWidth <= {box}.clientWidth")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_outcome_stays_until_the_next_successful_write(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "copy", "shop/pool")
+    page = keys.page
+    page.expect_errors("status of 412")
+    await preview(keys, "shop/size")
+    outcome = await keys.click("pair-write", "Copied", "pair-outcome")
+    await page.click("key-copy")
+    await preview(keys, "shop/other")
+    await page.click("pair-close")
+    await keys.create("shop/host", "taken", "Not ")
+    assert await page.text("pair-outcome") == outcome
+    assert await keys.is_visible("pair-undo")
+    await keys.click("overwrite", "Saved")
+    assert await page.text("pair-outcome") == ""
+    assert not await keys.is_visible("pair-undo")
+
+
+@pytest.mark.parametrize(
+    ("lines", "label", "end"), [(50, "Show all rows", "password: ••••"), (1200, "Show 1,000 rows", "201 more rows")]
+)
+@pytest_twisted.ensureDeferred
+async def test_a_button_shows_more_rows_of_a_long_value(
+    node: Node, browser: Browser, lines: int, label: str, end: str
+) -> None:
+    text = "".join(f"option{number}: on\n" for number in range(lines))
+    apply(node, "staging/", {"file": f"{text}password: hunter2"})
+    keys = await begin(browser, node, "copy")
+    page = keys.page
+    await preview(keys, "sandbox/")
+    rows = "[...document.querySelectorAll('#pair-changes .differs')]"
+    assert await page.evaluate(f"{rows}.length") == 30
+    assert not await keys.is_visible("pair-secrets-switch")
+    await page.click_on(button(label))
+    assert await page.evaluate(f"{rows}.length") == min(lines + 1, 1000)
+    assert await page.evaluate(f"{rows}.indexOf(document.activeElement)") == 30
+    assert end in await page.text("pair-changes")
+    assert await page.evaluate("document.querySelector('#pair-changes button') === null")
+    if lines == 50:
+        await page.click("pair-secrets")
+        await page.until_text("pair-changes", "hunter2")
