@@ -1,0 +1,109 @@
+"""One short tour of the dashboard in Firefox and in WebKit, the engine of Safari.
+
+It needs Selenium and both browsers, so only ``.ci/run browsers`` runs it. The file's name does not
+begin with ``test_``, so pytest collects it only if it is named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from selenium.webdriver import Keys
+
+from tests.browsers.drivers import ENGINES, Window, start
+from tests.dashboard.pairs_page import SHOP, STAGING, values_in, with_two_folders
+from tests.dashboard.real_node import TOKEN, node_with_token
+from tests.dashboard.services_page import FAILED, publish, record
+from tests.support.cluster import Node
+from tests.support.processes import set_frozen
+
+SHOP_ROW = "#tree .folder[data-row='0']"
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[Node]:
+    with node_with_token(tmp_path) as started:
+        yield with_two_folders(started)
+
+
+@pytest.fixture(params=ENGINES)
+def window(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Window]:
+    with start(request.param, tmp_path_factory.mktemp("home")) as driver:
+        yield Window(driver)
+
+
+def test_the_main_jobs_work(node: Node, window: Window) -> None:
+    window.open(f"{node.url}/dashboard#cluster")
+    window.find("#plot-requests .u-over")
+    window.click("#to-keys")
+    promote_a_key(node, window)
+    delete_a_folder_and_undo(node, window)
+    edit_a_folder(node, window)
+    follow_a_service_through_a_timeout(node, window)
+    assert window.uncaught_errors() == []
+
+
+def promote_a_key(node: Node, window: Window) -> None:
+    """Copy one of three differences, and enter the token when the page asks for it."""
+    window.click("#folder-compare")
+    window.fill("#pair-source", "staging/")
+    window.fill("#pair-target", "shop/")
+    window.click("#pair-title")  # closes the suggestions
+    window.click("#pair-preview")
+    window.click(".change:nth-child(2) .tick")
+    window.click(".pair-controls button:last-child")
+    window.until_text("#pair-outcome", "This needs your token")
+    window.fill("#token", TOKEN + Keys.ENTER)
+    window.click("#pair-write")
+    window.until_text("#pair-outcome", "Copied 1 key")
+    window.find("#pair-undo")
+    assert values_in(node, "shop/") == SHOP | {"host": STAGING["host"]}
+
+
+def delete_a_folder_and_undo(node: Node, window: Window) -> None:
+    before = values_in(node, "shop/")
+    window.click(SHOP_ROW)
+    window.click("#delete-folder")
+    window.click("#answer-yes")
+    window.until_text("#folder-message", "Deleted 3 keys")
+    assert values_in(node, "shop/") == {}
+    window.click("#undo-folder")
+    window.click("#answer-yes")
+    window.until_text("#folder-message", "undone")
+    assert values_in(node, "shop/") == before
+
+
+def edit_a_folder(node: Node, window: Window) -> None:
+    """Save two values in one revision, and take it back."""
+    before = values_in(node, "shop/")
+    changes = {"host": "db-3", "pool": "20"}
+    window.click(SHOP_ROW)
+    window.click("#folder-edit")
+    for name, value in changes.items():
+        window.fill(f"#folder-rows textarea[aria-label='Value of {name}']", value)
+    window.click("#folder-review")
+    window.click("#answer-yes")
+    window.until_text("#pair-outcome", "Saved 2 keys")
+    assert values_in(node, "shop/") == before | changes
+    window.click("#pair-undo")
+    window.click("#answer-yes")
+    window.until_text("#pair-outcome", "undone")
+    assert values_in(node, "shop/") == before
+
+
+def follow_a_service_through_a_timeout(node: Node, window: Window) -> None:
+    publish(node, "shop", "a", record(), ttl_s=600)
+    window.click("#to-services")
+    window.until_text("#services-count", "1 of 1")
+    usual_colour = window.style("#to-services", "color")
+    set_frozen(node.running, True)
+    try:
+        window.until_text("#services-message", "did not respond in time")
+    finally:
+        set_frozen(node.running, False)
+    node.wait_ready()
+    publish(node, "shop", "a", record(**FAILED))
+    window.until_text("#services-count", "0 of 1")
+    assert window.style("#to-services", "color") != usual_colour
