@@ -16,6 +16,7 @@
 ``reviewing``       programs that undo and apply what a dry run has shown
 ``copying``         programs that copy and move keys and folders
 ``copy_model``      what a copy or a move must do
+``merging``         programs that change a few keys of those folders at once
 ``paging``          programs that read the past in pages
 ``ages``            which moments an age may mean
 ``tokens``          programs whose tokens are replaced and revoked

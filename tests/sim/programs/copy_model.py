@@ -24,16 +24,24 @@ class CopyModel:
     target: str
     mode: str | None
     is_move: bool
+    names: tuple[str, ...] | None = None
+    """The chosen keys of the source folder."""
 
     def originals(self, state: State) -> dict[str, Record]:
         """Return the records to copy, by their new names. Folder markers alone count as nothing."""
         records = _permanent(state, self.source)
-        if all(key.endswith("/") and not record.value for key, record in records.items()):
+        if self.names is not None:
+            if not self._named_keys <= records.keys():
+                return {}
+            records = {key: records[key] for key in self._named_keys}
+        elif all(key.endswith("/") and not record.value for key, record in records.items()):
             return {}
         return {self.target + key.removeprefix(self.source): record for key, record in records.items()}
 
     def keys_in_use(self, state: State) -> set[str]:
-        """Return the source's locks and expiring keys."""
+        """Return the locks and expiring keys that the response must list as skipped."""
+        if self._named_keys:
+            return set()
         return {key for key, record in state.items() if _is_in(key, self.source) and not is_kept(record)}
 
     def concerns(self, key: str) -> bool:
@@ -42,11 +50,13 @@ class CopyModel:
 
     def is_missing(self, state: State) -> bool:
         """Return whether the right response is 404."""
-        return not self.originals(state) and not self._is_single_key_in_use(state)
+        if self._named_keys:
+            return not self._named_keys <= state.keys()
+        return not self.originals(state)
 
     def has_conflict(self, state: State) -> bool:
         """Return whether a key is in the way."""
-        return self._is_single_key_in_use(state) or "refuse" in self._actions(state)
+        return self._is_named_key_in_use(state) or "refuse" in self._actions(state)
 
     def count_edits(self, state: State) -> int:
         """Return how many keys would be written or deleted."""
@@ -123,8 +133,15 @@ class CopyModel:
     def _mirrors_folder(self) -> bool:
         return self.mode == "exact" and self.source.endswith("/")
 
-    def _is_single_key_in_use(self, state: State) -> bool:
-        return not self.source.endswith("/") and bool(self.keys_in_use(state))
+    @property
+    def _named_keys(self) -> set[str]:
+        """The single source key, or the chosen keys. Each must exist, and be permanent."""
+        if not self.source.endswith("/"):
+            return {self.source}
+        return {self.source + name for name in self.names or ()}
+
+    def _is_named_key_in_use(self, state: State) -> bool:
+        return any(key in state and not is_kept(state[key]) for key in self._named_keys)
 
 
 def _is_in(key: str, name: str) -> bool:

@@ -39,6 +39,7 @@ MARKER = "db/"
 
 COPY_MODES = (None, "only_new", "overwrite", "exact")
 MOVE_MODES = (None, "overwrite")
+CHOSEN_MODES = (None, "only_new", "overwrite")
 
 REFUSALS = (Conflict, NotFound)
 
@@ -107,7 +108,7 @@ async def move_both_ways(program: Program) -> None:
     forth = _draw(program, is_move=True)
     back = evolve(forth, source=forth.target, target=forth.source)
     await _write(program, evolve(forth, mode="exact", is_move=False))
-    await _race(program, partial(_write, program, forth), partial(_write, program, back))
+    await race(program, partial(_write, program, forth), partial(_write, program, back))
 
 
 async def copy_during_a_put(program: Program) -> None:
@@ -118,12 +119,24 @@ async def copy_during_a_put(program: Program) -> None:
     key = (source if is_move else target) + program.random.choice(RARE_NAMES)
     send = partial(program.kv.put, key, program.new_value())
     put = partial(program.write, f"put {key}", lambda note: send(note=note))
-    await _race(program, put, partial(_write, program, model))
+    await race(program, put, partial(_write, program, model))
+
+
+async def copy_chosen(program: Program) -> None:
+    """Copy one or two keys of a folder, at once or after a dry run."""
+    random = program.random
+    source, target = random.sample(FOLDERS, 2)
+    names = tuple(random.sample(NAMES, random.randint(1, 2)))
+    model = CopyModel(source, target, random.choice(CHOSEN_MODES), is_move=False, names=names)
+    await random.choice((_write, _review))(program, model)
 
 
 async def review_copy(program: Program) -> None:
     """Make a dry run of a copy or a move, and later write with its plan."""
-    model = _draw(program, is_move=program.random.random() < 0.5)
+    await _review(program, _draw(program, is_move=program.random.random() < 0.5))
+
+
+async def _review(program: Program, model: CopyModel) -> None:
     sending = _send(program, model, dry_run=True)
     dry_run = await program.call(f"dry run of {model}", sending, refusals=REFUSALS)
     if dry_run.has_failed:
@@ -132,12 +145,14 @@ async def review_copy(program: Program) -> None:
     _check_result(program, model, dry_run, listed_edits(dry_run.result))
     await take_time(program)
     call = await _write(program, model, dry_run)
-    program.fleet.final_checks.append(partial(_check_only_shown, program, dry_run.result, call))
+    program.fleet.final_checks.append(partial(check_only_shown, program, dry_run.result, call))
     if not call.has_failed:
         expect(call, edits_of(program, call), listed_edits(dry_run.result), ONLY_SHOWN)
+        if call.result.revisions:
+            program.fleet.world.reached.add("copies with a plan")
 
 
-async def _race(program: Program, *rivals: Callable[[], Awaitable[MethodCall]]) -> None:
+async def race(program: Program, *rivals: Callable[[], Awaitable[MethodCall]]) -> None:
     """Begin some calls at the same time, and wait until all have ended."""
     running = list(rivals)
 
@@ -166,7 +181,7 @@ def _draw(program: Program, *, is_move: bool) -> CopyModel:
 
 
 def _send(program: Program, model: CopyModel, **options: Any) -> Awaitable[RewriteResult]:
-    method = program.kv.move if model.is_move else program.kv.copy
+    method = program.kv.move if model.is_move else partial(program.kv.copy, keys=model.names)
     return method(model.source, model.target, mode=model.mode, **options)
 
 
@@ -223,12 +238,13 @@ def _check_entries(program: Program, model: CopyModel, call: MethodCall) -> None
             raise Violation(TRUE_COPY, f"entry {entry.index} has written {entry.changes} over {before}: {call}")
         verb = "moves" if model.is_move else "copies"
         program.fleet.world.reached.add(f"{verb} with mode {model.mode or 'default'}")
+        if model.names is not None:
+            program.fleet.world.reached.add("copies of chosen keys")
 
 
-def _check_only_shown(program: Program, shown: RewriteResult, call: MethodCall) -> None:
+def check_only_shown(program: Program, shown: RewriteResult, call: MethodCall) -> None:
     """A write with a plan makes the shown edits, and replaces no value that is newer than the plan."""
     for entry in program.log.effects_of(call.note):
         expect(call, entry.changes, listed_edits(shown), ONLY_SHOWN)
         newer = [key for key in entry.changes if key in entry.before and entry.before[key].revision > shown.revision]
         expect(call, newer, [], ONLY_SHOWN)
-        program.fleet.world.reached.add("copies with a plan")

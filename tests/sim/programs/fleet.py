@@ -15,6 +15,7 @@ from tests.sim.programs import (
     history,
     holding,
     keys,
+    merging,
     paging,
     patient,
     reading,
@@ -106,12 +107,16 @@ PROGRAMS = FOLLOWERS | _by_name(
     copying.move_both_ways,
     copying.copy_during_a_put,
     copying.review_copy,
+    copying.copy_chosen,
+    merging.merge,
+    merging.review_merge,
+    merging.merge_against_each_other,
 )
 """By the ``kind`` of their request."""
 
 NEED_TOKENS = [kind for kind, function in PROGRAMS.items() if function.__module__ == tokens.__name__]
 
-COPYING = [kind for kind, function in PROGRAMS.items() if function.__module__ == copying.__name__]
+COPYING = [kind for kind, function in PROGRAMS.items() if function.__module__ in (copying.__name__, merging.__name__)]
 """The programs that share a few folders. A run has all of them, or none."""
 
 

@@ -70,7 +70,7 @@ SYNCING = "sync_mirror"
 SYNCING_PROGRAMS = 3
 
 COPYING_BURSTS = 6
-"""One of five runs copies and moves. It does so at this many random times, and near some faults."""
+"""One of five runs copies, moves and merges. It does so at this many random times, and near some faults."""
 
 FILL_S = 0.1
 """How long before such a burst its folders get new keys."""

@@ -77,14 +77,14 @@ def test_a_few_keys_take_the_paths_of_a_large_store():
     }
 
 
-def plan_with_copies(bursts=40):
+def plan_with_copies(bursts=60):
     random = Random(1)
     requests = [each for number in range(1, bursts + 1) for each in copying_burst(random, 0.2 * number)]
     return plan_of([], sorted(requests, key=lambda each: each.at_s), 0.2 * (bursts + 1))
 
 
 @pytest.mark.thorough
-def test_competing_programs_copy_and_move_in_every_mode():
+def test_competing_programs_copy_move_and_merge_in_every_way():
     result = run_plan(plan_with_copies())
     assert (result.violation, result.detail) == ("", "")
     assert result.reached >= {
@@ -96,6 +96,11 @@ def test_competing_programs_copy_and_move_in_every_mode():
         "moves with mode overwrite",
         "copies with a plan",
         "copies that skip keys",
+        "copies of chosen keys",
+        "merges that delete",
+        "merges with conditions",
+        "merges with a plan",
+        "merges that lose a race",
     }
 
 
