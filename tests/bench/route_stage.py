@@ -110,6 +110,22 @@ class PreparedCluster:
         lines = "".join(f'{{"key":"moved/old/{name}","value":"{MOVED_VALUE}"}}\n' for name in MOVED_NAMES)
         self.send("POST", "/kv", lines.encode(), "application/x-ndjson")
 
+    def revisions(self, prefix: str, count: int) -> dict[str, int]:
+        """Return the revisions of the first keys with a prefix, by their whole names."""
+        found: dict[str, int] = {}
+        cursor = ""
+        while len(found) < count:
+            limit = min(count - len(found), MAX_PAGE_ITEMS)
+            page = self.send("GET", f"/kv?prefix={prefix}&keys_only&limit={limit}{cursor}").json()
+            found |= {item["key"]: item["revision"] for item in page["items"]}
+            cursor = f"&cursor={page['next_cursor']}"
+        return found
+
+    def fill_without_copies(self) -> None:
+        """Have all keys, and none under ``chosen/``."""
+        self.fill()
+        self.send("DELETE", "/kv?prefix=chosen/")
+
     # Large values
 
     def put_searched(self, values: Iterable[bytes]) -> None:

@@ -93,7 +93,7 @@ def measure_move(run: BenchmarkRun) -> None:
     with run.minicloud(command=small_timed_node.COMMAND, auth_token=ADMIN_TOKEN) as system:
         stage = PreparedCluster(system.cluster, min(run.keys, KEYS))
         stage.fill()
-        turns_ms = run.alternate({row.what: partial(_turn_alone_ms, run, stage, row) for row in MOVES_AND_SEARCHES})
+        turns_ms = run.alternate({row.what: partial(turn_alone_ms, run, stage, row) for row in MOVES_AND_SEARCHES})
     apply_ms = median_low(turns_ms[APPLY_LIKE_MOVE.what])
     print_head("route", "request", "longest turn, at most", "in single rounds", "ratio to the apply")
     for row in MOVES_AND_SEARCHES:
@@ -105,7 +105,7 @@ def measure_move(run: BenchmarkRun) -> None:
             run.failures.append(f"{row.what}: blocks a node {ratio:.2f} times as long as the apply")
 
 
-def _turn_alone_ms(run: BenchmarkRun, stage: PreparedCluster, row: RouteRow) -> float:
+def turn_alone_ms(run: BenchmarkRun, stage: PreparedCluster, row: RouteRow) -> float:
     """Return the longest turn for one request. A turn too short to be recorded counts as RECORDED_MS."""
     row.prepare(stage)
     ask = row.largest(stage)
