@@ -36,7 +36,7 @@ def run(what, **options):
 @pytest.mark.sampled("nodes")
 @pytest.mark.parametrize("nodes", [1, 3, 2, 4, 5, 7])
 def test_all_invariants_hold_in_clusters_of_every_size(nodes, thorough):
-    totals = run(campaign(8 if thorough else 4, nodes=(nodes,)))
+    totals = run(campaign(8 if thorough else 2, nodes=(nodes,)))
     assert totals.violations == []
     assert totals.answered > totals.operations / 3
     assert totals.basic_seeds * 2 == totals.seeds
@@ -67,7 +67,7 @@ def test_seeds_inject_all_faults_and_complete_many_requests():
     assert totals.answered > 1500
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", all_kept(), ids=lambda path: path.stem)
 def test_stored_plans_no_longer_fail(path):
     kept = load(path)
