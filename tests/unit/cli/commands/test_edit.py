@@ -73,6 +73,11 @@ def stored(cloudctl):
     return {line["key"].removeprefix("shop/"): line["value"] for line in lines}
 
 
+def directories_in(drafts):
+    """On Windows, the files that capture the output are in the temporary folder, too."""
+    return [path for path in drafts.iterdir() if path.is_dir()]
+
+
 def kept_text(done, drafts):
     (path,) = drafts.glob("*/*")
     assert f"kept in {path}\n" in done.err
@@ -97,7 +102,7 @@ def test_a_folder_is_written_in_one_revision_without_touching_a_colleagues_keys(
     mine = {"db/host": "db-new", "db/password": "hunter3", "workers": "8"}
     assert stored(cloudctl) == mine | {"flags.json": "{}", "theirs": "1"}
     assert versions(cloudctl, "shop/workers") == [("shop/workers", "8", "new database")]
-    assert not list(drafts.iterdir())
+    assert not directories_in(drafts)
 
 
 @pytest.mark.thorough(but_first=1)
@@ -149,7 +154,7 @@ def test_the_editor_opens_again_after_an_error_and_after_a_no(cloudctl, shop, ed
     done = cloudctl("edit", "shop/")
     assert (done.status, stored(cloudctl)) == (0, SHOP | {"db/password": "a #d"})
     assert "line 5: YAML would not store" in done.err
-    assert not list(drafts.iterdir())
+    assert not directories_in(drafts)
 
 
 @pytest.mark.thorough
@@ -207,7 +212,7 @@ def test_an_unchanged_or_emptied_file_writes_nothing_and_is_deleted(cloudctl, sh
         done = cloudctl("edit", key, "--yes")
         outcomes.append((done.status, "code --wait" in done.err))
     assert outcomes == [(0, True), (0, False), (0, False)]
-    assert (shop.revision(), list(drafts.iterdir())) == (revision, [])
+    assert (shop.revision(), directories_in(drafts)) == (revision, [])
 
 
 @pytest.mark.thorough
@@ -226,7 +231,7 @@ def test_what_cannot_be_written_is_refused_before_the_editor_opens(cloudctl, sho
         assert done.status == status and words in done.err
     unattended = cloudctl("edit", "shop/")
     assert unattended.status == 2 and "--yes" in unattended.err
-    assert not list(drafts.iterdir())
+    assert not directories_in(drafts)
 
 
 @pytest.mark.thorough
