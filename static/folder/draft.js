@@ -126,12 +126,16 @@ export function useStored(draft, entry, stored) {
   showCount(draft);
 }
 
-/** Moves the focus to the first conflict. Returns whether there is one. */
+/**
+ * Moves the focus to the first conflict, and returns whether there is one. No button gets the
+ * focus, because a second Enter would then choose a value unseen.
+ */
 export function focusConflict() {
   /** @type {HTMLElement | null} */
-  const button = body.querySelector(".choices button");
-  button?.focus();
-  return button !== null;
+  const conflict = body.querySelector(".conflict");
+  conflict?.focus({ preventScroll: true });
+  conflict?.closest("tr")?.scrollIntoView({ block: "nearest" });
+  return conflict !== null;
 }
 
 /** @param {Draft} draft */

@@ -30,11 +30,10 @@ export function editableRow(prefix, entry, { onInput, onChoice }) {
   if (stored !== null && tieOf(stored)) return readOnlyRow(prefix, stored);
   const label = stored === null ? "the new key" : spelledOut(entry.name);
   const remark = element("p", "remark");
-  const conflict = element("div");
   const deleteButton = smallButton("", toggleDeleted);
   const name = stored === null ? nameField(entry, changed) : nameLink(prefix, stored.key);
   const value = valueControl(entry, label, changed);
-  const row = rowOf(name, [value, remark, conflict], deleteButton);
+  const row = rowOf(name, [value, remark], deleteButton);
   // Tab goes from value to value.
   if (stored !== null) name.tabIndex = -1;
 
@@ -56,7 +55,8 @@ export function editableRow(prefix, entry, { onInput, onChoice }) {
     setText(deleteButton, entry.isDeleted ? "Keep" : "Delete");
     deleteButton.ariaLabel = `${deleteButton.textContent} ${label}`;
     showRemark(remark, entry);
-    conflict.replaceChildren(...conflictBox(prefix, entry, onChoice));
+    row.querySelector(".conflict")?.remove();
+    if (entry.conflict !== null) remark.after(conflictBox(prefix, entry, entry.conflict.theirs, onChoice));
   }
 
   draw();
@@ -175,14 +175,13 @@ function linesOf(text) {
 }
 
 /**
- * Returns the elements that show both values of a conflict, and offer the choice.
+ * Returns an element that shows both values of a conflict, and offers the choice.
  * @param {string} prefix
  * @param {Entry} entry
+ * @param {Item | null} theirs
  * @param {Handlers["onChoice"]} onChoice
  */
-function conflictBox(prefix, entry, onChoice) {
-  if (entry.conflict === null) return [];
-  const { theirs } = entry.conflict;
+function conflictBox(prefix, entry, theirs, onChoice) {
   const change = {
     key: prefix + entry.name,
     previous_value: theirs?.value,
@@ -199,10 +198,11 @@ function conflictBox(prefix, entry, onChoice) {
     button.addEventListener("click", () => onChoice(keepsMine));
     return button;
   };
-  const choices = element("div", "row actions choices", choice("Use theirs", false));
+  const choices = element("div", "row actions", choice("Use theirs", false));
   if (!tieOf(theirs)) choices.prepend(choice("Keep mine", true));
   const sides = entry.isDeleted ? "− theirs, which you delete" : "− theirs, + mine";
-  return [changeBox(conflictTitle(entry, theirs), change, sides), choices];
+  const box = element("div", "conflict", changeBox(conflictTitle(entry, theirs), change, sides), choices);
+  return Object.assign(box, { role: "group", ariaLabel: `Conflict in ${spelledOut(entry.name)}`, tabIndex: -1 });
 }
 
 /**

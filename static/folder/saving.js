@@ -19,6 +19,11 @@ import { actionOf, breaksJson, isWritten, textOf, tieOf } from "./entries.js";
 /** @import { Draft } from "./draft.js" */
 /** @import { Entry, Item } from "./entries.js" */
 
+/**
+ * Reports that all changes of a draft are stored.
+ * @typedef {() => Promise<void> | void} Outcome
+ */
+
 const EFFECTS = { add: "to create", change: "to change", delete: "to delete" };
 /** The columns of the table. */
 const [NAME, VALUE] = [0, 1];
@@ -45,19 +50,30 @@ async function review() {
   const draft = currentDraft();
   if (draft === null || isLocked() || !isReady(draft)) return;
   say("none", "Loading the preview…");
+  /** @type {Outcome | undefined} */
+  let showOutcome;
   body.inert = true; // What is typed during the write would be lost.
   try {
-    await lockDuring(() => saveOrFindConflicts(draft));
+    showOutcome = await lockDuring(() => save(draft));
   } catch (error) {
     if (!isRequestError(error)) throw error;
     const repeat = () => currentDraft() === draft && review();
-    say("bad", writeFailure(error, "It is safe to review and save again. Nothing is written twice.", repeat));
-    return;
+    return say("bad", writeFailure(error, "It is safe to review and save again. Nothing is written twice.", repeat));
   } finally {
     body.inert = false;
     showAtValue("none", ""); // It may ask the user to wait for this write.
   }
-  if (currentDraft() === draft && !focusConflict()) focusBrokenJson(draft);
+  if (showOutcome !== undefined) await finish(showOutcome);
+  else if (!focusConflict()) focusBrokenJson(draft);
+}
+
+/** @param {Outcome} showOutcome */
+async function finish(showOutcome) {
+  closeDraft();
+  await onSaved();
+  await showOutcome();
+  // The focused button has disappeared with the draft.
+  if (document.activeElement?.matches("body, #folder-review")) $("pair-outcome")?.focus();
 }
 
 /**
@@ -112,27 +128,33 @@ function focusBrokenJson(draft) {
   field?.focus();
 }
 
-/** @param {Draft} draft */
-async function saveOrFindConflicts(draft) {
+/**
+ * Shows the preview, and writes the draft if the user agrees.
+ * @param {Draft} draft
+ * @returns {Promise<Outcome | undefined>} Undefined if changes remain unsaved.
+ */
+async function save(draft) {
+  const entries = changedEntries(draft);
+  const edits = editsOf(entries);
   let isSent = false;
   try {
-    const entries = changedEntries(draft);
-    const edits = editsOf(entries);
-    if (!(await confirm(draft, entries, edits))) return say("none", "");
+    if (!(await confirm(draft, entries, edits))) return;
     say("none", "Saving…");
     isSent = true;
     const { revision } = await mergeKeys({ prefix: draft.prefix }, edits, draft.note);
     const where = draft.prefix && ` in ${quoted(draft.prefix)}`;
-    await finish(() => showSaved(`Saved ${keyCount(entries.length)}${where}`, revision));
+    return () => showSaved(`Saved ${keyCount(entries.length)}${where}`, revision);
   } catch (error) {
-    if (!isRequestError(error)) throw error;
-    if (isOutcomeUnknown(error)) {
-      // A failed preview has written nothing.
-      if (!isSent) return say("bad", `Not saved. ${/** @type {Error} */ (error).message} Try again.`);
-      draft.mayBeSaved = true;
+    if (error instanceof ErrorResponse && error.code === "conflict") {
+      const outdated = await readOutdated(draft);
+      if (outdated.size > 0) return settle(draft, outdated);
     }
-    const isConflict = error instanceof ErrorResponse && error.code === "conflict";
-    if (!isConflict || !(await findConflicts(draft))) throw error;
+    if (!isRequestError(error) || !isOutcomeUnknown(error)) throw error;
+    if (isSent) {
+      draft.mayBeSaved = true;
+      throw error;
+    }
+    say("bad", `Not saved. ${/** @type {Error} */ (error).message} Try again.`);
   }
 }
 
@@ -164,8 +186,8 @@ async function confirm(draft, entries, edits) {
   const risks = await risksForUndo(listedPrefix(prefix) || changes[0].key);
   const warnings = entries.filter(isWritten).flatMap(warningsFor);
   if (!risks.mayUndo) warnings.push(risks.warning);
-  if ($("question")?.hasAttribute("open")) return false;
   say("none", "");
+  if ($("question")?.hasAttribute("open")) return false;
   const isConfirmed = await confirmSave(boxes, warnings.join(" "), draft.note, entries.some(breaksJson));
   draft.note = enteredNote();
   return isConfirmed;
@@ -178,28 +200,28 @@ function warningsFor(entry) {
   return edges ? [`${quoted(entry.name)}: ${edges}`] : [];
 }
 
-/** @param {() => Promise<void> | void} showOutcome */
-async function finish(showOutcome) {
-  closeDraft();
-  await onSaved();
-  await showOutcome();
-  // The focused button has disappeared with the draft.
-  if (document.activeElement?.matches("body, #folder-review")) $("pair-outcome")?.focus();
-}
-
 /**
- * Reads all changed keys again, because a 409 names only one key, and no value. Returns whether any
- * of them has another revision by now.
+ * Reads all changed keys again, because a 409 names only one key, and no value. Returns those that
+ * are no longer as the user has seen them.
  * @param {Draft} draft
  */
-async function findConflicts(draft) {
+async function readOutdated(draft) {
   /** @type {Map<Entry, Item | null>} */
   const outdated = new Map();
   for (const entry of changedEntries(draft)) {
     const theirs = await readItem(draft.prefix + entry.name);
     if (theirs?.revision !== entry.stored?.revision || tieOf(theirs)) outdated.set(entry, theirs);
   }
-  if (outdated.size === 0) return false;
+  return outdated;
+}
+
+/**
+ * Offers a choice for each outdated key, unless the key already is as the user wants it.
+ * @param {Draft} draft
+ * @param {Map<Entry, Item | null>} outdated
+ * @returns {Outcome | undefined} Undefined if changes remain unsaved.
+ */
+function settle(draft, outdated) {
   let conflicts = 0;
   for (const [entry, theirs] of outdated) {
     if (isStoredAs(entry, theirs)) {
@@ -212,13 +234,12 @@ async function findConflicts(draft) {
   }
   if (conflicts > 0) {
     const cause = draft.mayBeSaved ? "your earlier attempt or another client" : "another client";
-    say("warn", `Not saved: ${cause} has written ${keyCount(conflicts)} of these. Choose what to keep, and review again.`);
+    say("warn", `Not saved: ${cause} has changed ${keyCount(conflicts)}. Choose what to keep, and review again.`);
   } else if (changedEntries(draft).length > 0) {
     say("warn", `Your changes to ${keyCount(outdated.size)} are already stored. Review the rest again.`);
   } else {
-    await finish(() => showAlreadyStored(draft, [...outdated.values()]));
+    return () => showAlreadyStored(draft, [...outdated.values()]);
   }
-  return true;
 }
 
 /**

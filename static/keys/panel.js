@@ -53,7 +53,7 @@ export function isLocked() {
 export async function lockDuring(work) {
   setLocked(true);
   try {
-    await work();
+    return await work();
   } finally {
     setLocked(false);
   }

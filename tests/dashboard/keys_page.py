@@ -102,6 +102,11 @@ class KeysPage:
     async def click_row(self, name: str) -> None:
         await self.page.click_on(f"{ROWS}.find((row) => row.children[1].textContent === {json.dumps(name)})")
 
+    async def press_on_row(self, name: str, key: str) -> None:
+        """Focus a row, and press a key. Unlike a click, an arrow key leaves the panel as it is."""
+        await self.page.evaluate(f"{ROWS}.find((row) => row.children[1].textContent === {json.dumps(name)}).focus()")
+        await self.page.press(key)
+
     async def open_folder(self, name: str) -> None:
         await self.click_row(name)
         await self.tree_loaded()

@@ -281,7 +281,8 @@ async def test_conflicts_show_both_values_and_keep_the_text(node: Node, browser:
     await assert_readable(page, "Changed meanwhile", "Deleted meanwhile", "Keep mine")
     for choice in ("Keep mine: db/host", "Use theirs: db/port", "Keep mine: level", "Use theirs: password"):
         await table.press(choice)
-    assert await page.evaluate("document.activeElement.ariaLabel") == "Use theirs: new"
+    assert await page.evaluate("document.activeElement.ariaLabel") == "Conflict in new"
+    await page.press("Tab")
     await page.press("Enter")
     await table.save("Saved 2 keys")
     assert values(node) == theirs | {"db/host": "my db/host", "level": "my level"}

@@ -43,7 +43,7 @@ CLUSTER = [*HEAD, "add", *DETAILS, "changes-box"]
 CLUSTER_WITH_DETAILS = [*HEAD, "add", *CARDS, "changes-box"]
 FOLDER_JOBS = ["folder-copy", "folder-rename", "folder-compare"]
 KEY_JOBS = ["key-copy", "key-rename", "key-compare"]
-TREE = ["new-key", "search", "anywhere", "in-values", "refresh", "k1, v, 1 B"]
+TREE = ["new-key", "search", "anywhere", "in-values", "folder-show", "refresh", "k1, v, 1 B"]
 VALUE = ["copy-key", "as-text", "copy-value", "download", "value-text", "edit", "delete", "to-history"]
 SIZES = [(1280, 900), (390, 700), (320, 700)]
 """In CSS pixels: a desktop, a phone, and the smallest required size (WCAG 2, section 1.4.10)."""

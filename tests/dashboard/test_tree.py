@@ -55,7 +55,7 @@ async def test_folders_show_their_number_of_keys_and_load_when_opened(browser: B
     assert await keys.page.text("tree-age") == "Updated automatically"
     requests = len(keys.requests())
     await keys.open_folder("users/")
-    assert len(keys.requests()) == requests + 1
+    assert len(keys.requests()) == requests + 2, "one listing for the tree, and one for the folder's table"
     await keys.open_folder("ops/")
     assert await keys.rows() == [
         ["1", "app", "4 B"],
