@@ -19,8 +19,6 @@ from tests.dashboard.services_page import FAILED, publish, record
 from tests.support.cluster import Node
 from tests.support.processes import set_frozen
 
-SHOP_ROW = "#tree .folder[data-row='0']"
-
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Node]:
@@ -62,9 +60,16 @@ def promote_a_key(node: Node, window: Window) -> None:
     assert values_in(node, "shop/") == SHOP | {"host": STAGING["host"]}
 
 
+def select_shop(window: Window) -> None:
+    first_row = "#tree [data-row='0']"
+    window.until_text(first_row, "shop/")  # After an undo, the row comes back later than the message.
+    window.click(first_row)
+    window.until_text("#folder-title", "shop/")
+
+
 def delete_a_folder_and_undo(node: Node, window: Window) -> None:
     before = values_in(node, "shop/")
-    window.click(SHOP_ROW)
+    select_shop(window)
     window.click("#delete-folder")
     window.click("#answer-yes")
     window.until_text("#folder-message", "Deleted 3 keys")
@@ -79,7 +84,7 @@ def edit_a_folder(node: Node, window: Window) -> None:
     """Save two values in one revision, and take it back."""
     before = values_in(node, "shop/")
     changes = {"host": "db-3", "pool": "20"}
-    window.click(SHOP_ROW)
+    select_shop(window)
     window.click("#folder-edit")
     for name, value in changes.items():
         window.fill(f"#folder-rows textarea[aria-label='Value of {name}']", value)
