@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -18,10 +19,10 @@ from minicloud.inputs.text import BadInput
 class DraftFile:
     """A draft in a directory that only its owner can read, where the editor's swap file is safe, too."""
 
-    def __init__(self, draft: Draft, note: str) -> None:
-        """Create the file. Raises click.ClickException."""
-        self._draft = draft
-        self._note = note
+    def __init__(self, draft: Draft, options: Sequence[str]) -> None:
+        """Create the file. Raises click.ClickException. ``options`` are for a suggested command."""
+        self.draft = draft
+        self._options = options
         try:
             self.path = Path(tempfile.mkdtemp(prefix="cloudctl-edit-"), draft.file_name)
         except OSError as error:
@@ -56,7 +57,7 @@ class DraftFile:
         """
         saved = self._read()
         try:
-            changes = Changes() if saved == self.stored_text else self._draft.changes(saved)
+            changes = Changes() if saved == self.stored_text else self.draft.changes(saved)
         except EmptyText:
             changes = Changes()
         except BadInput:
@@ -72,12 +73,12 @@ class DraftFile:
 
     def _keep(self, changes: Changes) -> None:
         try:
-            self._replace(self._draft.text_to_keep(changes))
+            self._replace(self.draft.text_to_keep(changes))
         except OSError:
             self._keep_whole()
             return
         write_message(f"Your changes are kept in {self.path}")
-        for line in self._draft.how_to_continue(changes, str(self.path), self._note):
+        for line in self.draft.how_to_continue(changes, str(self.path), self._options):
             write_message(line)
 
     def _keep_whole(self) -> None:

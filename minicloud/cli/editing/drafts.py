@@ -6,10 +6,9 @@ There are two kinds: ``value_draft`` for one value, and ``folder_draft`` for the
 from __future__ import annotations
 
 import json
-import shlex
 from abc import ABC, abstractmethod
 from codecs import BOM_UTF8
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from attrs import field, frozen
@@ -54,8 +53,11 @@ class Draft(ABC):
         """Return the file that is kept if these changes are not written."""
 
     @abstractmethod
-    def how_to_continue(self, changes: Changes, path: str, note: str) -> list[str]:
-        """Return the lines that tell the user how to write the changes that are kept in ``path``."""
+    def how_to_continue(self, changes: Changes, path: str, options: Sequence[str]) -> list[str]:
+        """Return the lines that tell the user how to write the changes that are kept in ``path``.
+
+        ``options`` are those of ``edit`` that a suggested command must repeat.
+        """
 
     def seen_revisions(self, changes: Changes) -> dict[str, int]:
         """Return the revision that each changed key must still have. A new key has 0."""
@@ -86,8 +88,3 @@ def _json_error(value: bytes) -> str:
 def _reject_constant(name: str) -> NoReturn:
     """Refuse ``NaN`` and ``Infinity``, which only Python's parser accepts."""
     raise ValueError(name)
-
-
-def note_arguments(note: str) -> str:
-    """Return the end of a suggested command that repeats the user's note."""
-    return f" -m {shlex.quote(note)}" if note else ""

@@ -18,7 +18,7 @@ from attrs import frozen
 
 from minicloud.cli.display.output import named_keys
 from minicloud.cli.display.suggestions import suggested_command
-from minicloud.cli.editing.drafts import Changes, Draft, EmptyText, note_arguments
+from minicloud.cli.editing.drafts import Changes, Draft, EmptyText
 from minicloud.cli.formats import documents, settings_files
 from minicloud.cli.formats.import_files import check_limits
 from minicloud.common.limits import MAX_APPLY_BYTES, MAX_APPLY_KEYS
@@ -32,6 +32,7 @@ MAX_NAMED_LEFT_OUT = 20
 
 _DOCUMENT_MARKER = re.compile(rb"^(?:---|\.\.\.)\n", re.MULTILINE)
 _COMMENT = re.compile(r"[ \t]+#")
+_SETTING_AS_COMMENT = re.compile(r"# +([^\s#:]+:(?:\s.*)?)")
 
 _LAST_LINE = b"# End of the folder\n"
 """Without it, a last value of several lines would depend on how the editor ends the file."""
@@ -80,18 +81,35 @@ class FolderDraft(Draft):
         # Name the encoding. Otherwise, a stored value in a file that Notepad has saved could be
         # mistaken for text that PowerShell has garbled.
         file = TextFile(io.BytesIO(saved), encoding_of(saved))
+        text = file.text()
+        self._check_new_lines(text)
         document, root = documents.parse_yaml(file, 0)
         if document is None:
             return {}
         if not isinstance(document, dict):
             raise BadInput("expected lines such as NAME: value, with a space after the colon")
-        text = file.text()
         headings = set()
         for name, node in _named_nodes(root):
             _check_stored_as_typed(text, node)
             if node.start_mark.index == node.end_mark.index and self._was_heading(name):
                 headings.add(name)
         return {entry.key: entry.value for _, entry in documents.settings(document) if entry.key not in headings}
+
+    def _check_new_lines(self, text: str) -> None:
+        """Raise BadInput for a new key that has become a comment, and for a second document.
+
+        vim begins a new line with ``#`` if it is next to a comment, such as our last line. An
+        existing line may become a comment, which deletes its key.
+        """
+        old_lines = {line.strip() for line in self.text.decode().split("\n")}
+        has_settings_above = False
+        for number, line in enumerate(text.split("\n"), start=1):
+            comment = _SETTING_AS_COMMENT.fullmatch(line.rstrip())
+            if comment and comment[1] not in old_lines:
+                raise BadInput("this line is a comment, which is not stored; to add the key, remove the #", number)
+            if line.rstrip() == "---" and has_settings_above:
+                raise BadInput("--- would begin a second YAML document; remove this line", number)
+            has_settings_above |= line[:1] not in ("", "#")
 
     def _was_heading(self, name: str) -> bool:
         """Return whether a name, such as ``db``, only stood above other keys, such as ``db/host``."""
@@ -103,15 +121,14 @@ class FolderDraft(Draft):
         comments += [f"Still to delete: {self.prefix + name!r}" for name in changes.deleted]
         return _yaml_file(comments, changes.values)
 
-    def how_to_continue(self, changes: Changes, path: str, note: str) -> list[str]:
+    def how_to_continue(self, changes: Changes, path: str, options: Sequence[str]) -> list[str]:
         """Suggest a merge, which shows the changes again. Name the deletions, which a merge lacks."""
         lines = []
-        if changes.values:
-            arguments = f"{shlex.quote(path)} --prefix {shlex.quote(self.prefix)} --merge{note_arguments(note)}"
-            command = suggested_command(f"apply {arguments}")
-            lines.append(f"To compare them with the current values, and write them: {command}")
         if changes.deleted:
             lines.append(f"Still to delete: {named_keys([self.prefix + name for name in changes.deleted])}.")
+        if changes.values:
+            command = suggested_command(shlex.join(["apply", path, "--prefix", self.prefix, "--merge", *options]))
+            lines.append(f"To compare the file with the current values, and write it: {command}")
         return lines
 
 
@@ -152,13 +169,17 @@ def _check_stored_as_typed(text: str, node: yaml.Node) -> None:
     elif not isinstance(node, yaml.ScalarNode):
         is_altered = True  # A list would become JSON.
     elif node.style:
-        is_altered = typed.startswith(("&", "!")) and not typed.startswith("!!binary")
+        is_marked = typed.startswith(("&", "!")) and not typed.startswith("!!binary")
+        is_empty_block = node.style in "|>" and not node.value
+        is_altered = is_marked or is_empty_block
     elif not text[start.index - start.column : start.index].strip():
         # YAML takes a line such as ``port:5432`` for the value of the heading above it.
         raise BadInput("expected NAME: value, with a space after the colon", start.line + 1)
+    elif _COMMENT.match(text, node.end_mark.index):
+        advice = "put the value in single quotes, with the # only if it belongs to the value"
+        raise BadInput(f"YAML would drop the text from # on; {advice}", start.line + 1)
     else:
         is_null = node.tag.endswith(":null") and typed != ""
-        has_comment = _COMMENT.match(text, node.end_mark.index) is not None
-        is_altered = is_null or has_comment or typed != node.value
+        is_altered = is_null or typed != node.value
     if is_altered:
         raise BadInput("YAML would not store this value as you typed it; put it in single quotes", start.line + 1)

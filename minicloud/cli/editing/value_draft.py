@@ -9,12 +9,13 @@ from __future__ import annotations
 import re
 import shlex
 from codecs import BOM_UTF8
+from collections.abc import Sequence
 
 import click
 from attrs import frozen
 
 from minicloud.cli.display.suggestions import suggested_command
-from minicloud.cli.editing.drafts import Changes, Draft, EmptyText, note_arguments
+from minicloud.cli.editing.drafts import Changes, Draft, EmptyText
 from minicloud.cli.formats.import_files import check_limits
 from minicloud.inputs.text import BadInput, decode, to_utf8
 
@@ -77,9 +78,7 @@ class ValueDraft(Draft):
         """Return the new value, without a line break that the editor has added."""
         return changes.values[self.key]
 
-    def how_to_continue(self, changes: Changes, path: str, note: str) -> list[str]:
-        """Suggest a ``put`` that cannot overwrite a colleague's change."""
-        operands = shlex.join([self.key, f"@{path}"])
-        condition = f"--if-revision {self.revisions[self.key]}"
-        command = suggested_command(f"put {operands} {condition}{note_arguments(note)}")
-        return [f"To write them if nobody else has changed the key: {command}"]
+    def how_to_continue(self, changes: Changes, path: str, options: Sequence[str]) -> list[str]:
+        """Suggest a ``put`` that cannot overwrite a change of which the user has not been told."""
+        arguments = ["put", self.key, f"@{path}", "--if-revision", str(self.revisions[self.key]), *options]
+        return [f"To write them: {suggested_command(shlex.join(arguments))}"]

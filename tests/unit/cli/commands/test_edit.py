@@ -86,7 +86,7 @@ def kept_text(done, drafts):
 
 def suggested(done):
     """Return the arguments of the command that continues."""
-    return shlex.split(done.err.partition(": cloudctl ")[2].splitlines()[0])
+    return shlex.split(done.err.rpartition(": cloudctl ")[2].splitlines()[0])
 
 
 def test_a_folder_is_written_in_one_revision_without_touching_a_colleagues_keys(cloudctl, shop, editor, drafts):
@@ -133,7 +133,23 @@ def test_a_change_during_the_question_is_a_conflict_too(cloudctl, shop, editor, 
     done = cloudctl("edit", "shop/db/host")
     assert (done.status, kept_text(done, drafts)) == (4, "db-new")
     assert "'shop/db/host'" in done.err and "again" not in done.err
-    assert (cloudctl(*suggested(done)).status, stored(cloudctl)["db/host"]) == (4, "theirs")
+    assert "cloudctl history shop/db/host --diff" in done.err
+    assert (cloudctl(*suggested(done)).status, stored(cloudctl)["db/host"]) == (0, "db-new")
+    assert cloudctl(*suggested(done)).status == 4  # It replaces only the change that the user was told of.
+
+
+@pytest.mark.thorough
+def test_a_conflict_names_every_key_that_continuing_would_overwrite(cloudctl, shop, editor):
+    def colleague():
+        shop.ask("DELETE", "/kv/shop/db/host")
+        for name in ("db/password", "flags.json"):
+            shop.put(f"shop/{name}", b"theirs")
+
+    editor([("db-old", "db-new"), ("hunter2", "mine"), ("unused", "used"), colleague])
+    done = cloudctl("edit", "shop/", "--yes")
+    assert "somebody has changed 'shop/db/host', 'shop/db/password', and" in done.err
+    history = done.err.partition("theirs first, run 'cloudctl ")[2].partition("'")[0]
+    assert b"shop/db/password" in cloudctl(*shlex.split(history)).out
 
 
 @pytest.mark.thorough
@@ -153,7 +169,7 @@ def test_the_editor_opens_again_after_an_error_and_after_a_no(cloudctl, shop, ed
     editor([("hunter2", "a #b")], [("a #b", "'a #c'")], [("#c", "#d")])
     done = cloudctl("edit", "shop/")
     assert (done.status, stored(cloudctl)) == (0, SHOP | {"db/password": "a #d"})
-    assert "line 5: YAML would not store" in done.err
+    assert "line 5: YAML would drop" in done.err
     assert not directories_in(drafts)
 
 
@@ -250,6 +266,7 @@ def test_locks_expiring_keys_markers_and_flags_stay_as_they_are(cloudctl, shop, 
 def test_a_lost_fence_writes_nothing(cloudctl, shop, editor, drafts):
     editor([("db-old", "db-new")])
     done = cloudctl("edit", "shop/", "--yes", "--fence", "deploy:1")
+    assert cloudctl(*suggested(done), "--yes").status == 4
     assert (done.status, stored(cloudctl)) == (4, SHOP)
     assert "db-new" in kept_text(done, drafts)
 

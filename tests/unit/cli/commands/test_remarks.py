@@ -75,7 +75,7 @@ def test_a_delete_names_its_neighbours_and_its_undo(cloudctl, by_hand, world):
     before = state(world)
     done = by_hand("delete", "--prefix", "prod/api")
     assert (done.status, state(world)) == (0, {"prod/web/host": b"old"})
-    assert "'prod/api' has no final slash, so it matched 'prod/api-v2/', 'prod/api_key'.\n" in done.err
+    assert "'prod/api' has no final slash, so it also matched 'prod/api-v2/', 'prod/api_key'.\n" in done.err
     assert EXCEPTIONS in done.err
     follow_advice(cloudctl, done.err)
     assert state(world) == before
@@ -93,7 +93,7 @@ def test_a_folder_is_noticed_beyond_the_first_page(by_hand, network):
     last = document({"items": [], "prefixes": [{"prefix": "api/", "count": 1}], "revision": 7, "next_cursor": None})
     deleted = document({"revision": 8, "deleted": 2, "revisions": [8]})
     network.serve(SERVER, page(item("api-1"), then="more"), last, deleted, problem(403, "forbidden"))
-    assert "so it matched 'api-1'.\n" in by_hand("delete", "--prefix", "api").err
+    assert "so it also matched 'api-1'.\n" in by_hand("delete", "--prefix", "api").err
 
 
 @pytest.mark.thorough(but_first=1)

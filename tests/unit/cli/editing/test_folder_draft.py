@@ -88,7 +88,7 @@ def test_editing_one_key_of_an_awkward_folder_changes_no_other_byte(thorough):
             "{ }",
             "[a, b]",
         ],
-        *["\n  - a", "a\n  b", "&x\n  a: b", "a: b", "[::1]:9001", '"C:\\temp"'],
+        *["\n  - a", "a\n  b", "&x\n  a: b", "|", ">", "a: b", "[::1]:9001", '"C:\\temp"'],
     ],
 )
 def test_a_value_that_yaml_would_alter_is_refused_with_advice(typed):
@@ -115,6 +115,22 @@ def test_other_values_are_stored_as_typed(typed, stored):
 def test_a_line_without_a_space_after_a_colon_is_an_error(old, new):
     with pytest.raises(BadInput, match="space after the colon"):
         changes_after(old, new)
+
+
+def test_a_new_key_that_the_editor_has_made_a_comment_is_an_error():
+    draft = draft_of(SHOP)
+    for saved in (draft.text + b"# timeout: 30\n", b"# mail:\n#   host: a\n" + draft.text):
+        with pytest.raises(BadInput, match="remove the #"):
+            draft.changes(saved)
+    assert not draft.changes(draft.text + b"# ask Ann about this: she knows\n")
+    assert changes_after(b"password:", b"# password:") == Changes(deleted=("password",))
+
+
+def test_a_pasted_export_may_begin_the_file_but_not_a_second_document():
+    draft = draft_of(SHOP)
+    assert not draft.changes(b"# mine\n---\n" + draft.text)
+    with pytest.raises(BadInput, match="remove this line"):
+        draft.changes(draft.text + b"---\na: 1\n")
 
 
 def test_a_heading_without_keys_is_no_key():
