@@ -15,9 +15,9 @@ from tests.dashboard.browser import CTRL, SHIFT, Browser
 from tests.dashboard.folder_page import FolderPage
 from tests.dashboard.held_responses import Requests
 from tests.dashboard.keys_page import FOLLOWING
+from tests.dashboard.overflow import overflowing
+from tests.dashboard.readability import assert_readable
 from tests.dashboard.real_node import MARKUP, TOKEN, new_token, node_with_token, open_view, send, stored, until_diff
-from tests.dashboard.test_contrast import assert_readable
-from tests.dashboard.test_small_screens import overflowing
 from tests.support.cluster import Node
 
 MASK = "•" * 8

@@ -6,20 +6,11 @@ import pytest_twisted
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.overflow import OVERFLOWING, overflowing
 from tests.dashboard.services_page import FAILED, ServicesPage, publish_on_fakes, record
 
 SIZES = [(360, 740), (345, 640), (320, 568)]
 """In CSS pixels: phones, one with a scroll bar, and the smallest required size (WCAG 2, section 1.4.10)."""
-OVERFLOWING = """((box) => {
-    const {left, right, bottom} = box.getBoundingClientRect();
-    const scrolls = (one) => one !== box && (/auto|scroll|hidden/.test(getComputedStyle(one).overflow) || scrolls(one.parentElement));
-    return [...box.querySelectorAll("*")].filter((one) => {
-        const place = one.getBoundingClientRect();
-        const isSeen = one.checkVisibility({opacityProperty: true}) && place.width > 1 && !scrolls(one.parentElement);
-        return isSeen && (place.left < left || place.right > right || place.bottom > bottom);
-    }).map((one) => one.id || one.className || one.localName);
-})"""
-"""The visible descendants of an element that extend beyond its sides or its bottom."""
 OVERLAP = """((one, other) => {
     const [a, b] = [one, other].map((element) => element.getBoundingClientRect());
     return a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
@@ -33,10 +24,6 @@ async def open_long_value(browser: Browser, nodes: FakeNodes, width: int, height
     keys = await KeysPage.open_at(browser, nodes.url(), "users/ada", width=width, height=height)
     await keys.wait_for("value-view")
     return keys
-
-
-async def overflowing(keys: KeysPage, box: str) -> list[str]:
-    return await keys.page.evaluate(f"{OVERFLOWING}(document.querySelector({box!r}))")
 
 
 @pytest.mark.parametrize(("width", "height"), SIZES)
