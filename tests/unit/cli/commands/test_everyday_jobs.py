@@ -114,6 +114,7 @@ SLIPS = [
     ("copy staging/ shop/ --key cache --exact --yes", 2, "either --key or --exact"),
     ("copy staging shop --key cache --yes", 2, "must be folders"),
     ("copy staging/ shop/ --key db/ --yes", 2, "the name of one key"),
+    ("copy staging/ shop/ --key shop/host --yes", 3, "without its folder"),
     ("move staging/ shop/ --key cache --yes", 2, "--key"),
     ("copy staging/ test/", 2, "--yes"),
     ("move staging/host shop/host --yes", 4, "cloudctl diff shop/host staging/host"),

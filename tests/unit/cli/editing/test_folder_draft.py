@@ -94,7 +94,7 @@ def test_editing_one_key_of_an_awkward_folder_changes_no_other_byte(thorough):
 def test_a_value_that_yaml_would_alter_is_refused_with_advice(typed):
     with pytest.raises(BadInput, match=r"line \d") as refusal:
         changes_after(b"hunter2", typed.encode())
-    assert "quotes" in refusal.value.reason or typed == "a: b"
+    assert "quotes" in refusal.value.reason
 
 
 @pytest.mark.parametrize(
