@@ -2,7 +2,7 @@
 
 import { $, onClick, setText, showMessage } from "../dom.js";
 import { keyCount } from "../text.js";
-import { actionOf, newEntry } from "./entries.js";
+import { actionOf, isWritten, newEntry } from "./entries.js";
 import { editableRow } from "./row.js";
 
 /** @import { Entry, Item } from "./entries.js" */
@@ -36,6 +36,12 @@ export function currentDraft() {
 
 export function isDraftDirty() {
   return current !== null && changedEntries(current).length > 0;
+}
+
+/** @param {string} folder */
+export function hasChangesIn(folder) {
+  const draft = current;
+  return draft !== null && changedEntries(draft).some(({ name }) => (draft.prefix + name).startsWith(folder));
 }
 
 /** @param {Draft} draft */
@@ -140,6 +146,12 @@ export function focusConflict() {
 
 /** @param {Draft} draft */
 function showCount(draft) {
-  const { length } = changedEntries(draft);
-  setText("folder-changed", length > 0 ? `${keyCount(length)} changed, not saved yet` : "No changes yet");
+  const entries = changedEntries(draft);
+  const written = entries.filter(isWritten).length;
+  const deleted = entries.length - written;
+  const counts = [];
+  if (written > 0) counts.push(`${keyCount(written)} changed`);
+  if (deleted > 0) counts.push(`${keyCount(deleted)} to delete`);
+  setText("folder-changed", counts.length > 0 ? `${counts.join(", ")}, not saved yet` : "No changes yet");
+  $("folder-changed")?.classList.toggle("deletes", deleted > 0);
 }

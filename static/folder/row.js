@@ -6,6 +6,7 @@ import { BROKEN_JSON, edgesRemark } from "../keys/guards.js";
 import { showText, spelledOut } from "../keys/names.js";
 import { smallButton } from "../lists/parts.js";
 import { followSwitch, isMasked } from "../values/masks.js";
+import { isSecretKey, secretsIn } from "../values/secrets.js";
 import { nameLink, readOnlyRow, rowOf, valueLink, valueText } from "./cells.js";
 import { actionOf, breaksJson, isWritten, textOf, tieOf, whyNoField } from "./entries.js";
 
@@ -34,7 +35,7 @@ export function editableRow(prefix, entry, { onInput, onChoice }) {
   const name = stored === null ? nameField(entry, changed) : nameLink(prefix, stored.key);
   const value = valueControl(entry, label, changed);
   const row = rowOf(name, [value, remark], deleteButton);
-  // Tab goes from value to value.
+  // Tab skips the name's link, and stops at each value and its "Delete".
   if (stored !== null) name.tabIndex = -1;
 
   function toggleDeleted() {
@@ -114,14 +115,18 @@ function valueControl(entry, label, onInput) {
     onInput();
   });
   if (stored === null) field.placeholder = "Value";
-  const reveal = () => {
+  /** @param {string} key */
+  const reveal = (key) => {
     control.replaceChildren(field);
     field.focus();
-    field.select();
+    if (isSecretKey(key)) return field.select();
+    // Typing a new password must not replace the URL around it.
+    const [{ start, end }] = secretsIn(key, field.value);
+    field.setSelectionRange(start, end);
   };
   followSwitch(control, () => {
     const isCovered = stored !== null && entry.typed === null && isMasked(stored.key, stored.value);
-    control.replaceChildren(isCovered ? cover(stored, label, reveal) : field);
+    control.replaceChildren(isCovered ? cover(stored, label, () => reveal(stored.key)) : field);
   });
   return control;
 }

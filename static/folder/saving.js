@@ -188,7 +188,8 @@ async function confirm(draft, entries, edits) {
   if (!risks.mayUndo) warnings.push(risks.warning);
   say("none", "");
   if ($("question")?.hasAttribute("open")) return false;
-  const isConfirmed = await confirmSave(boxes, warnings.join(" "), draft.note, entries.some(breaksJson));
+  const deleted = changes.filter(({ action }) => action === "delete").length;
+  const isConfirmed = await confirmSave(boxes, warnings.join(" "), draft.note, { deleted, breaksJson: entries.some(breaksJson) });
   draft.note = enteredNote();
   return isConfirmed;
 }
@@ -233,8 +234,8 @@ function settle(draft, outdated) {
     }
   }
   if (conflicts > 0) {
-    const cause = draft.mayBeSaved ? "your earlier attempt or another client" : "another client";
-    say("warn", `Not saved: ${cause} has changed ${keyCount(conflicts)}. Choose what to keep, and review again.`);
+    const cause = draft.mayBeSaved ? ", perhaps by your earlier attempt" : "";
+    say("warn", `Not saved: ${keyCount(conflicts)} changed meanwhile${cause}. Choose what to keep, and review again.`);
   } else if (changedEntries(draft).length > 0) {
     say("warn", `Your changes to ${keyCount(outdated.size)} are already stored. Review the rest again.`);
   } else {

@@ -12,7 +12,7 @@ import { showNoKey } from "../keys/value.js";
 import { mayWrite, onRights, reaches } from "../rights.js";
 import { keyCount } from "../text.js";
 import { readOnlyRow } from "./cells.js";
-import { beginDraft, currentDraft, startDraft } from "./draft.js";
+import { beginDraft, currentDraft, hasChangesIn, startDraft } from "./draft.js";
 import { MAX_VALUE_BYTES, tieOf } from "./entries.js";
 import { startSaving } from "./saving.js";
 
@@ -44,9 +44,12 @@ const retryButton = /** @type {HTMLElement} */ ($("folder-retry"));
  * @type {Folder | null}
  */
 let last = null;
+/** @type {() => Promise<boolean>} */
+let mayCloseDraft;
 
 /** @param {() => Promise<boolean>} mayLeave Closes the draft, unless the user wants to keep it. */
 export function startFolderView(mayLeave) {
+  mayCloseDraft = mayLeave;
   startDraft();
   startSaving(showAgain);
   onClick("folder-edit", edit);
@@ -60,6 +63,17 @@ export function startFolderView(mayLeave) {
     if (last !== null) last.scrollTop = box.scrollTop;
   });
   onRights(showHead);
+}
+
+/**
+ * Asks to discard the draft if it changes keys of a folder that the user wants to rename or delete.
+ * @param {string} prefix Empty if the user has yet to name the folder.
+ */
+export async function mayRemoveFolder(prefix) {
+  if (prefix === "" || !hasChangesIn(prefix)) return true;
+  if (!(await mayCloseDraft())) return false;
+  showAgain();
+  return true;
 }
 
 /** Returns the prefix of the folder in the panel, or null. */

@@ -2,6 +2,7 @@
 
 import { changeFailure, countKeys, deletePrefix, ErrorResponse, isOutcomeUnknown, isRequestError, listVersions } from "../api.js";
 import { $, onClick, showMessage } from "../dom.js";
+import { mayRemoveFolder } from "../folder/view.js";
 import { clusterHasTokens, mayWrite, onRights, tokenName } from "../rights.js";
 import { keyCount } from "../text.js";
 import { confirmDeleteFolder, enteredNote } from "./dialogs.js";
@@ -47,7 +48,7 @@ export function offerFolderDelete() {
 
 async function askAndDelete() {
   const prefix = activeFolder();
-  if (isBusy || prefix === null) return;
+  if (isBusy || prefix === null || !(await mayRemoveFolder(prefix))) return;
   isBusy = true;
   try {
     const { warning, mayUndo } = await risksOfDeleting(prefix);

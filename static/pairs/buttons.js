@@ -2,6 +2,7 @@
 // or two folders.
 
 import { $, onClick } from "../dom.js";
+import { mayRemoveFolder } from "../folder/view.js";
 import { activeFolder, activePrefix } from "../keys/tree.js";
 import { currentItem } from "../keys/value.js";
 import { mayWrite, onRights } from "../rights.js";
@@ -19,7 +20,10 @@ export function startPairs(onRenamed) {
   startOutcome(onRenamed);
   for (const [name, job] of Object.entries({ copy: copying, rename: renaming, compare: comparing })) {
     onClick(`key-${name}`, () => openDialog(job("key"), currentItem().key));
-    onClick(`folder-${name}`, () => openDialog(job("folder"), currentFolder()));
+    onClick(`folder-${name}`, async () => {
+      const folder = currentFolder();
+      if (job !== renaming || (await mayRemoveFolder(folder))) openDialog(job("folder"), folder);
+    });
   }
   onRights(offerFolderRename);
 }

@@ -25,10 +25,11 @@ const KEYS_PER_PAGE = 1000;
  * @returns {Job}
  */
 export function comparing(kind, ticked = []) {
+  const next = kind === "folder" ? "After comparing, you can tick keys, and copy them to a folder that you may write." : "You see both values.";
   return {
     kind,
     title: `Compare two ${kind}s`,
-    hint: "This changes nothing. Locks and expiring keys are not compared.",
+    hint: `${next} Locks and expiring keys are not compared.`,
     sourceLabel: `First ${kind} (−)`,
     targetLabel: `Second ${kind} (+)`,
     modes: [],

@@ -74,6 +74,7 @@ async def test_a_ticked_key_is_copied_and_taken_back_by_keyboard(node: Node, bro
     keys = await open_keys(browser, node)
     page = keys.page
     await compare(keys)
+    assert "you can tick keys, and copy them" in await page.text("pair-hint")
     assert await ticked(page) == []
     assert await offers(page) == {"Copy to “staging/”…": False, "Copy to “shop/”…": False}
     checkboxes = (await AccessibilityTree.read(page)).with_role("checkbox")

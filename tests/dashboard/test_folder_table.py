@@ -79,6 +79,13 @@ async def tab_to(table: FolderPage, name: str) -> None:
     raise AssertionError(f"Tab does not reach {name}")
 
 
+async def save_button(table: FolderPage) -> list[str]:
+    """Return the text and the class of the review's button."""
+    return await table.page.evaluate(
+        "['textContent', 'className'].map((name) => document.getElementById('answer-yes')[name])"
+    )
+
+
 @pytest_twisted.ensureDeferred
 async def test_the_table_masks_secrets_and_follows_changes_once_a_second(node: Node, browser: Browser) -> None:
     table = await open_keys(browser, node)
@@ -174,12 +181,17 @@ async def test_edits_by_keyboard_are_one_revision_that_can_be_undone(node: Node,
     await page.type("\ntwo")
     await page.press("Enter")
     assert all(control.name for control in (await AccessibilityTree.read(page)).focusable())
-    await assert_readable(page, MARKUP, "Keep", "info", "5 keys changed, not saved yet")
+    await assert_readable(page, MARKUP, "Keep", "info")
+    assert await page.text("folder-changed") == "4 keys changed, 1 key to delete, not saved yet"
     await page.press("Enter", CTRL)
     await page.until_text("question-changes", MARKUP)
     assert "new-secret" not in await page.text("question")
     assert values(node) == SHOP
-    await page.press("Tab", SHIFT)
+    assert await save_button(table) == ["Save 4 keys and delete 1 key", "danger"]
+    for key in (" ", "Enter"):
+        await page.press(key)
+    assert await page.focused() == "question-changes"
+    await tab_to(table, "question-note")
     await page.type("new database")
     await page.press("Enter")
     await page.until("document.activeElement.id === 'pair-outcome'")
@@ -195,6 +207,65 @@ async def test_edits_by_keyboard_are_one_revision_that_can_be_undone(node: Node,
     await table.keys.answer("yes")
     await page.until_text("folder-rows", "db-1")
     assert values(node) == SHOP
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_slip_onto_delete_is_named_in_the_bar_and_the_review(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    page = table.page
+    await table.change("level", "debug")
+    await table.review()
+    assert await save_button(table) == ["Save 1 key", "primary"]
+    await table.keys.answer("no")
+    await table.change("level", "warn")
+    await page.press("Tab")
+    await page.press(" ")
+    assert await page.text("folder-changed") == "1 key to delete, not saved yet"
+    await table.review()
+    assert await save_button(table) == ["Delete 1 key", "danger"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_typing_after_change_replaces_only_the_secret(node: Node, browser: Browser) -> None:
+    merge(node, {"url": f"postgres://shop:{SECRET}@db/shop"})
+    table = await edit_shop(browser, node)
+    for name in ("password", "url"):
+        await table.press(f"Change {name}")
+        await table.page.type("new")
+    assert (await table.fields())[-2:] == ["new", "postgres://shop:new@db/shop"]
+
+
+@pytest.mark.parametrize(("button", "title"), [("folder-rename", "Rename or"), ("delete-folder", "Delete this folder")])
+@pytest_twisted.ensureDeferred
+async def test_removing_the_folder_of_a_draft_asks_first(node: Node, browser: Browser, button: str, title: str) -> None:
+    table = await edit_shop(browser, node)
+    keys, page = table.keys, table.page
+    is_open = f"document.querySelector('dialog[open] h2')?.textContent.startsWith('{title}')"
+    await table.change("level", "typed")
+    await keys.click_row("staging/")
+    await page.click(button)
+    await page.until(is_open)
+    await page.press("Escape")
+    await keys.click_row("shop/")
+    await keys.click(button, "Discard your changes?", "question-title")
+    await keys.answer("no")
+    assert "typed" in await table.fields()
+    await page.click(button)
+    await keys.answer("yes")
+    await page.until(is_open)
+    await page.until_text("folder-rows", "info")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_buttons_above_the_tree_leave_room_for_the_count(node: Node, browser: Browser) -> None:
+    page = (await open_keys(browser, node)).page
+    await page.resize(850, 700)
+    lines = "Math.round(document.querySelector('.tree-head').offsetHeight / 24)"
+    await page.until_text("tree-count", "5 keys")
+    assert await page.evaluate(lines) == 2
+    await page.fill("search", "level")
+    await page.until_text("tree-count", "2 keys contain")
+    assert await page.evaluate(lines) <= 4
 
 
 @pytest_twisted.ensureDeferred
@@ -272,7 +343,7 @@ async def test_conflicts_show_both_values_and_keep_the_text(node: Node, browser:
     merge(node, {"db/host": "x" * 2000, "db/port": "1", "password": "their-secret"}, "level")
     send(node, "PUT", "/kv/shop/new?ttl=1h", b"expires")
     theirs = values(node)
-    assert "5 keys" in await table.keys.click("answer-yes", "Not saved", "folder-problem")
+    assert "5 keys changed meanwhile." in await table.keys.click("answer-yes", "Not saved", "folder-problem")
     pairs = ("x" * 2000, "my db/host", "1", "my db/port", "", "my level", MASK, "", "expires", "my new")
     await until_diff(page, "folder-rows", *pairs)
     await table.review_fails("Not saved")
@@ -391,6 +462,12 @@ async def test_on_a_phone_only_the_button_shows_a_folder(node: Node, browser: Br
     await table.change("level", "typed")
     assert await overflowing(keys, "#key-panel") == await overflowing(keys, ".settings") == []
     assert await page.evaluate("document.documentElement.scrollWidth") <= 320
+    # As with a key's editor, Back only hides the draft. Whatever would replace it asks first.
+    await page.evaluate("history.back()")
+    await keys.click_row("level")
+    await keys.answer("no")
+    await table.until_shown("shop/")
+    assert "typed" in await table.fields()
     await page.evaluate("history.back()")
     await page.click("folder-show")
     await table.save("Saved 1 key")
