@@ -88,7 +88,11 @@ class Window:
 
     def find(self, selector: str) -> WebElement:
         """Wait until an element is on the screen, and return it."""
-        return wait_for(lambda: self.driver.execute_script(ON_SCREEN, selector), f"{selector} is on the screen")
+        try:
+            return wait_for(lambda: self.driver.execute_script(ON_SCREEN, selector), f"{selector} is on the screen")
+        except AssertionError as error:
+            error.add_note("The page says:\n" + self.driver.execute_script("return document.body.innerText"))
+            raise
 
     def click(self, selector: str) -> None:
         self.find(selector).click()

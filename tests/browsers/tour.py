@@ -74,9 +74,11 @@ def delete_a_folder_and_undo(node: Node, window: Window) -> None:
     window.click("#answer-yes")
     window.until_text("#folder-message", "Deleted 3 keys")
     assert values_in(node, "shop/") == {}
+    window.until_text("#folder-count", "0 keys")
     window.click("#undo-folder")
     window.click("#answer-yes")
     window.until_text("#folder-message", "undone")
+    window.until_text("#folder-count", "3 keys")  # The table follows within a second, and "Edit" freezes it.
     assert values_in(node, "shop/") == before
 
 
