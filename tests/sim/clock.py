@@ -66,6 +66,10 @@ class ProcessCall:
         self._kw = kw
         self._state = ""
 
+    def __str__(self) -> str:
+        """Describe the call for a report. A LoopingCall has no name, but shows its function."""
+        return self.name or str(self._function)
+
     def run(self) -> None:
         """Make the call, unless it was cancelled while the process was paused."""
         if not self._state:
