@@ -57,7 +57,7 @@ class Reactor:
         receiver.resolutionComplete()
 
     def connectTCP(self, host: str, port: int, factory: Any, timeout: float, bindAddress: object = None) -> _Connector:
-        connector = _Connector(self, factory, timeout)
+        connector = _Connector(self, IPv4Address("TCP", host, port), factory, timeout)
         factory.startedConnecting(connector)
         self.dial(host, port, connector.connected)
         return connector
@@ -86,7 +86,8 @@ class _KeepaliveReactor(Reactor):
 class _Connector:
     """A connection attempt of Twisted."""
 
-    def __init__(self, reactor: Reactor, factory: Any, timeout_s: float) -> None:
+    def __init__(self, reactor: Reactor, destination: IPv4Address, factory: Any, timeout_s: float) -> None:
+        self._destination = destination
         self._factory = factory
         self._timeout = reactor.callLater(timeout_s, self._fail, twisted_errors.TimeoutError())
 
@@ -100,6 +101,10 @@ class _Connector:
         else:
             self._timeout.cancel()
             end.begin(self._factory.buildProtocol(end.getPeer()))
+
+    def getDestination(self) -> IPv4Address:
+        """Return the server's address. Twisted needs it to cancel the attempt."""
+        return self._destination
 
     def stopConnecting(self) -> None:
         if self._timeout.active():

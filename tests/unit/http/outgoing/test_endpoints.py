@@ -160,6 +160,17 @@ def test_cancelling_ends_the_lookup(stage: Dialing) -> None:
     assert stage.reactor.getDelayedCalls() == []
 
 
+def test_cancelling_after_the_lookup_ends_all_attempts_and_timers(stage: Dialing) -> None:
+    connecting = stage.connect(b"http://silent:9001/")
+    stage.names.respond(IPv6Address("TCP", "::1", 9001), IPv4Address("TCP", "127.0.0.1", 9001))
+    stage.reactor.advance(NEXT_ADDRESS_AFTER_S)
+    connecting.cancel()
+    assert connecting.result.check(ConnectingCancelledError)
+    connecting.addErrback(lambda _: None)
+    assert [connector.stoppedConnecting for connector in stage.reactor.connectors] == [True, True]
+    assert stage.reactor.getDelayedCalls() == []
+
+
 def test_a_name_without_an_address_fails_the_lookup(stage: Dialing) -> None:
     connecting = stage.connect(b"http://nowhere:9001/")
     stage.names.respond()
