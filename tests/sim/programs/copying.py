@@ -213,7 +213,12 @@ def _check_result(program: Program, model: CopyModel, call: MethodCall, edits: E
     skipped = set(call.result.skipped)
     always_in_use = set.intersection(*map(model.keys_in_use, states))
     ever_in_use = {key for state in states for key in state if model.concerns(key) and not is_kept(state[key])}
-    expect(call, always_in_use <= skipped <= ever_in_use, True, TRUE_COPY)
+    unlisted = always_in_use - skipped
+    if len(call.result.skipped) == commands.MAX_EDITS and all(key.startswith(model.source) for key in skipped):
+        # The list is full. The source's keys are in order, so only later ones may be missing.
+        unlisted = {key for key in unlisted if key < max(skipped)}
+    expect(call, unlisted, set(), TRUE_COPY)
+    expect(call, skipped - ever_in_use, set(), TRUE_COPY)
     if skipped:
         program.fleet.world.reached.add("copies that skip keys")
 
