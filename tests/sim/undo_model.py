@@ -59,6 +59,8 @@ class TrueUndo:
     may_be_incomplete: bool = False
     """Whether a store need not know which keys there were."""
     is_of_one_key: bool = False
+    at: int | None = None
+    """The revision to which the undo of a key or of a prefix goes back."""
     selected_keys: int = 0
     """How many keys the author or the revisions have changed. That decides whether the undo has several steps."""
 
@@ -85,7 +87,7 @@ def true_undo(
     if at is not None or revisions:
         since = min(revisions) - 1 if at is None else at
 
-    true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None)
+    true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None, at=at)
     has_unknown_revision = not all(_is_promised_whole(state, revision) for revision in revisions)
     for name in keys:
         versions = state.versions.get(name, ())
