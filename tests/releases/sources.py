@@ -22,6 +22,7 @@ RELEASES = {
     "0.10": "16a558d9",
     "0.11": "09bc9e71",
     "0.12": "34d20387",
+    "0.13": "aeb9dc5d",
 }
 """The commit of each release."""
 

@@ -16,7 +16,7 @@ from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 from tests.support.services import service_in
 from tests.unit.cli.rollout.simulated_service import simulated_world
 
-each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9", "0.10", "0.11", "0.12"])
+each_release = pytest.mark.parametrize("release", ["0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13"])
 
 
 def kept_keys(release):
@@ -45,6 +45,8 @@ def test_the_cache_opens_whole(release):
         ("0.11", '{"state":"'),
         ("0.12", ""),
         ("0.12", '{"state":"'),
+        ("0.13", ""),
+        ("0.13", '{"state":"'),
     ],
     ids=[
         "0.7",
@@ -58,6 +60,8 @@ def test_the_cache_opens_whole(release):
         "0.11 record",
         "0.12 report",
         "0.12 record",
+        "0.13 report",
+        "0.13 record",
     ],
 )
 def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, values):
@@ -78,6 +82,7 @@ def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, va
         ("0.10", ["down", "failed"]),
         ("0.11", ["failed", "down"]),
         ("0.12", ["down", "failed"]),
+        ("0.13", ["failed", "down"]),
     ],
 )
 def test_the_records_are_read_whole(release, states):

@@ -91,6 +91,7 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
     after.succeed("POST", f"/undo?revision={applied['revision']}")
     after.succeed("POST", f"/copy?source={prefix}/file/&target={prefix}/copied/")
     after.succeed("POST", f"/copy?source={prefix}/copied/&target={prefix}/moved/&move")
+    post(after, f"/apply?merge&prefix={prefix}/moved/", {"values": {"c": "3"}, "delete": ["b"]})
 
     put_with_note(after, f"{prefix}/password", b"forget me", "forget this note")
     after.put(f"{prefix}/password", b"current")
