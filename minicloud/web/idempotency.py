@@ -29,7 +29,8 @@ _MAX_KEY_BYTES = 128
 
 IDEMPOTENCY_KEY = Header(
     "Idempotency-Key",
-    "The same request with the same `Idempotency-Key` is applied only once.",
+    "The same request with the same `Idempotency-Key` is applied only once. "
+    "If the first attempt was refused, a later one may still be applied.",
     f"[ -~]{{1,{_MAX_KEY_BYTES}}}",
     (Code.IDEMPOTENCY_KEY_REUSED,),
 )
