@@ -1,15 +1,17 @@
-"""Runs ESLint and tsc on the JavaScript files: ``python -m tests.lint_scripts``.
+"""Runs ESLint and tsc, and looks for circular imports: ``python -m tests.lint_scripts``.
 
-Both leave out the older scripts, which ``.ci/javascript/exempt.txt`` lists. tsc checks only scripts
-under ``static/``. Install the tools with ``npm ci --prefix .ci/javascript``.
+All three leave out the older scripts, which ``.ci/javascript/exempt.txt`` lists. tsc checks only
+scripts under ``static/``. Install the tools with ``npm ci --prefix .ci/javascript``.
 """
 
 from __future__ import annotations
 
+import posixpath
 import re
 import shutil
 import subprocess
 import sys
+from collections import deque
 from pathlib import Path
 
 TOP = Path(__file__).parents[1]
@@ -23,6 +25,10 @@ TSC_OPTIONS = (
 )
 TSC_FINDING = re.compile(r"^\S.*(?:\n .*)*", re.MULTILINE)
 """A line such as ``static/dom.js(5,25): error TS7006: …``, with its indented details."""
+
+COMMENT = re.compile(r"^\s*//.*|(?<![^\s(])/\*[\s\S]*?\*/", re.MULTILINE)
+"""JSDoc comments import types, which load no script."""
+RELATIVE_IMPORT = re.compile(r"""\b(?:from|import)[\s(]*["'](\.\.?/[^"']+)["']""")
 
 
 def exempt_scripts() -> list[str]:
@@ -72,12 +78,45 @@ def run_tsc(scripts: list[str]) -> str | None:
     return "\n".join(finding for finding in findings if not finding.startswith(exempt)) or None
 
 
+def imports_of(script: str) -> list[str]:
+    """Return the existing files that a script imports, as paths from the top of the repository."""
+    code = COMMENT.sub("", (TOP / script).read_text(encoding="utf-8"))
+    folder = posixpath.dirname(script)
+    names = (posixpath.normpath(posixpath.join(folder, path)) for path in RELATIVE_IMPORT.findall(code))
+    return [name for name in names if (TOP / name).is_file()]
+
+
+def cycle_through(script: str) -> list[str] | None:
+    """Return the shortest chain of imports that leads from a script back to it, if there is one."""
+    chains = deque([[script]])
+    seen = set()
+    while chains:
+        chain = chains.popleft()
+        for imported in imports_of(chain[-1]):
+            if imported == script:
+                return [*chain, script]
+            if imported not in seen:
+                seen.add(imported)
+                chains.append([*chain, imported])
+    return None
+
+
+def find_cycles(scripts: list[str]) -> str | None:
+    """Return a line for each of the scripts that is part of an import cycle, or None if none is."""
+    return "\n".join(" -> ".join(cycle) for script in scripts if (cycle := cycle_through(script))) or None
+
+
 def main() -> int:
-    """Run both tools, and return the exit status."""
+    """Run all checks, and return the exit status."""
     scripts = new_scripts()
     of_the_page = [name for name in scripts if name.startswith("static/")]
+    checks = (
+        ("eslint", run_eslint, scripts),
+        ("tsc", run_tsc, of_the_page),
+        ("import cycles", find_cycles, scripts),
+    )
     status = 0
-    for tool, check, files in (("eslint", run_eslint, scripts), ("tsc", run_tsc, of_the_page)):
+    for tool, check, files in checks:
         failure = check(files) if files else None
         if failure is None:
             print(f"passed: {tool}, {len(files)} scripts")

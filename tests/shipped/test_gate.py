@@ -191,6 +191,32 @@ def test_a_failure_of_tsc_counts_unless_it_is_in_an_exempt_script(printed, failu
 
 
 @pytest.mark.parametrize(
+    ("code", "status"),
+    [
+        ('import { a } from "../old.js";', 1),
+        ("import {\n  a,\n} from '../old.js';", 1),
+        ('import "../old.js";', 1),
+        ('export * from "../old.js";', 1),
+        ('await import("../old.js");', 1),
+        ('/** @import { A } from "../old.js" */', 0),
+        ('// import "../old.js";', 0),
+        ('import "../loop.js";', 0),
+    ],
+)
+def test_lint_refuses_an_import_cycle_only_through_a_new_script(code, status, tmp_path, monkeypatch, capsys):
+    (tmp_path / "view").mkdir()
+    (tmp_path / "view/new.js").write_text(code)
+    (tmp_path / "old.js").write_text('import "./older.js";')
+    (tmp_path / "older.js").write_text('import "./view/new.js";')
+    (tmp_path / "loop.js").write_text('import "./loop.js";')
+    monkeypatch.setattr(lint_scripts, "TOP", tmp_path)
+    monkeypatch.setattr(lint_scripts, "new_scripts", lambda: ["view/new.js"])
+    monkeypatch.setattr(lint_scripts, "run_tool", lambda *command: subprocess.CompletedProcess(command, 0, ""))
+    assert lint_scripts.main() == status
+    assert ("view/new.js -> old.js -> older.js -> view/new.js" in capsys.readouterr().out) == bool(status)
+
+
+@pytest.mark.parametrize(
     ("arguments", "chosen"),
     [
         ("", "quick"),
