@@ -81,6 +81,7 @@ class Pods(Cluster):
         super().__init__(folder)
         # The ports are fixed, so each test process has its own addresses.
         self._addresses = (f"127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}.{n}" for n in itertools.count(1))
+        self._secret: dict[str, str] = {}
         (folder / "sitecustomize.py").write_text(POD_NETWORK)
         (folder / "dns").mkdir()
         for name in PODS:
@@ -92,15 +93,23 @@ class Pods(Cluster):
         for name in names:
             node, log = self.members[name], self.folder / f"{name}.log"
             node.host = next(self._addresses)
-            network = {"POD_IP": node.host, "PYTHONPATH": os.pathsep.join([str(self.folder), str(TOP)])}
+            network = self._network(name)
             node.process = begin(CONTAINER["command"], self.folder, log, log, **self._environment(name), **network)
         for name in names:
             self.members[name].wait_for(probe("startupProbe"))
+
+    def _network(self, name: str) -> dict[str, str]:
+        return {"POD_IP": self.members[name].host, "PYTHONPATH": os.pathsep.join([str(self.folder), str(TOP)])}
 
     def _environment(self, name: str) -> dict[str, str]:
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
         found: dict[str, str] = {}
         for each in CONTAINER["env"]:
+            if source := each.get("valueFrom", {}).get("secretKeyRef"):
+                assert ("Secret", source["name"]) in NAMED
+                if source["key"] in self._secret or not source.get("optional"):
+                    found[each["name"]] = self._secret[source["key"]]
+                continue
             text = each.get("value") or fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
             text = re.sub(r"\$\((\w+)\)", lambda reference: found[reference[1]], text)
             if text.startswith("/"):
@@ -116,7 +125,8 @@ class Pods(Cluster):
             (self.folder / "record").replace(self.folder / "dns" / f"{name}.{SET['serviceName']}.{NAMESPACE}.svc")
 
     def project(self, secret: dict[str, str]) -> None:
-        """Mount the Secret in each pod."""
+        """Mount the Secret in each pod. A pod's variables change only when it starts."""
+        self._secret = secret
         (volume,) = POD["volumes"]
         files = {item["path"]: secret[item["key"]] for item in volume["secret"]["items"]}
         for name in PODS:
@@ -131,6 +141,26 @@ class Pods(Cluster):
                 lambda node=node: node.ask("PUT", f"/kv/{key}", b"kept", **headers).status == 200,
                 f"{node.name} takes a write",
             )
+
+    def update(self, token: str) -> None:
+        """Replace one pod after the other, and write a key with the name of each."""
+        for name in reversed(PODS):
+            assert self.terminate(name) == 0
+            self.start(name)
+            self.publish(name)
+            self.write(name, token)
+
+    def statuses_without_token(self, key: str) -> set[int]:
+        return {node.ask("GET", f"/kv/{key}").status for node in self.up}
+
+    def cloudctl_in(self, name: str, *command: str) -> str:
+        """Run cloudctl as ``kubectl exec`` would, and return its output."""
+        environment = os.environ | self._environment(name) | self._network(name)
+        # A real pod reaches its node at the default address.
+        server = ["--server", self.members[name].url]
+        return subprocess.check_output(
+            [sys.executable, "-m", "minicloud.cli", *server, *command], cwd=self.folder, env=environment, text=True
+        )
 
 
 def probe(name: str) -> str:
@@ -160,14 +190,14 @@ def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_address
         pods.wait_voters(*PODS)
         pods.write("first", secret["auth_token"])
         cluster_id = first.status()["cluster_id"]
+        assert pods.statuses_without_token("first") == {401}
+        assert PODS[2] in pods.cloudctl_in(PODS[0], "status")
+        token_file = str(tmp_path / PODS[0] / "secrets" / "auth_token")
+        assert "first" in pods.cloudctl_in(PODS[0], "list", "--token-file", token_file)
 
-        for name in reversed(PODS):  # an update
-            assert pods.terminate(name) == 0
-            pods.start(name)
-            pods.publish(name)
-            pods.write(name, secret["auth_token"])
+        pods.update(secret["auth_token"])
 
-        pods.project({key: f"{value}new-{key}\n" for key, value in secret.items()})
+        pods.project(secret | {key: f"{secret[key]}new-{key}\n" for key in ("auth_token", "cluster_secret")})
         pods.write("rotated", "new-auth_token")
 
         pods.kill(*PODS)
@@ -177,8 +207,28 @@ def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_address
         pods.write("last", "new-auth_token")
         for node in pods.up:
             assert node.status()["cluster_id"] == cluster_id
-            assert {node.get(key) for key in ("first", *PODS, "rotated", "last")} == {b"kept"}
+            for key in ("first", *PODS, "rotated", "last"):
+                assert node.get(key, Authorization="Bearer new-auth_token") == b"kept"
         pods.check_logs()
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses")
+def test_an_older_cluster_keeps_its_readers_until_it_is_closed(tmp_path: Path) -> None:
+    secret = secret_of_the_guide(tmp_path)
+    del secret["auth_reads"]
+    (patch,) = re.findall(r'kubectl patch secret minicloud -p "(.+?)"', document.prose("docs/upgrading.md"))
+    with contextlib.closing(Pods(tmp_path)) as pods:
+        pods.project(secret)
+        pods.start(*PODS)
+        pods.publish(*PODS)
+        pods.wait_voters(*PODS)
+        pods.write("first", secret["auth_token"])
+        assert {node.get("first") for node in pods.up} == {b"kept"}
+
+        pods.project(secret | yaml.safe_load(patch)["stringData"])
+        pods.update(secret["auth_token"])
+        assert pods.statuses_without_token("first") == {401}
 
 
 KUBECTL = """

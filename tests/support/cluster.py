@@ -160,15 +160,15 @@ class Node:
         """Write a key through this node, and return its revision."""
         return self.succeed("PUT", f"/kv/{key}?forward", value).revision
 
-    def get(self, key: str) -> bytes:
+    def get(self, key: str, **headers: str) -> bytes:
         """Return the value of a key that exists."""
-        return self.succeed("GET", f"/kv/{key}").body
+        return self.succeed("GET", f"/kv/{key}", **headers).body
 
-    def succeed(self, method: str, target: str, body: bytes = b"") -> Response:
+    def succeed(self, method: str, target: str, body: bytes = b"", **headers: str) -> Response:
         """Send a request until it succeeds. Retryable errors are ignored: a busy machine may hold an election at any time."""
 
         def look() -> Response | None:
-            response = self.ask(method, target, body)
+            response = self.ask(method, target, body, **headers)
             if response.status in (200, 204):
                 return response
             assert response.json()["retryable"], response

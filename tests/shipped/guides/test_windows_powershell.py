@@ -141,6 +141,7 @@ def test_the_commands_for_kubernetes_fill_the_secret_and_evict_each_pod(tmp_path
     run_in_powershell("docs/deployment.md", "secrets.yaml", tmp_path)
     secrets = yaml.safe_load((tmp_path / "secrets.yaml").read_text())["stringData"]
     assert bytes.fromhex(secrets["auth_token"]) != bytes.fromhex(secrets["cluster_secret"])
+    assert secrets["auth_reads"] == "true"
 
     run_in_powershell("docs/deployment.md", "eviction.json", tmp_path)
     expected = [f"/api/v1/namespaces/shop/pods/minicloud-{number}/eviction" for number in (0, 1, 1)]
