@@ -45,7 +45,7 @@ export function nameLink(prefix, key) {
 
 /**
  * Returns a value with its secrets masked.
- * @param {Item} item
+ * @param {{key: string, value?: string}} item
  * @returns {HTMLElement}
  */
 export function valueText({ key, value }) {

@@ -21,8 +21,9 @@ import { breakage } from "../keys/json.js";
  * @typedef {object} Entry
  * @property {string} name The key without the folder's prefix.
  * @property {Item | null} stored The key as the user has seen it. Null for a new key.
- * @property {string | null} typed Null until the user types. So a field cannot alter a value just
- *   by showing it.
+ * @property {string | null} typed Null until the user types, or presses "Keep mine". So a field
+ *   cannot alter a value just by showing it.
+ * @property {boolean} isTouched Whether the user has typed. Until then, a secret is masked.
  * @property {boolean} isDeleted
  * @property {{theirs: Item | null} | null} conflict Set until the user chooses between the two
  *   values. `theirs` is null if the key was deleted.
@@ -40,12 +41,20 @@ const CONTROLS = /[^\P{Cc}\t\n]/u;
  * @returns {Entry}
  */
 export function newEntry(name, stored) {
-  return { name, stored, typed: null, isDeleted: false, conflict: null };
+  return { name, stored, typed: null, isTouched: false, isDeleted: false, conflict: null };
 }
 
 /** @param {Entry} entry */
 export function textOf({ typed, stored }) {
   return typed ?? stored?.value ?? "";
+}
+
+/**
+ * Whether the row has only a link to its value, and so cannot write that value.
+ * @param {Entry} entry
+ */
+export function lacksText({ typed, stored }) {
+  return typed === null && stored !== null && whyNoField(stored) !== "";
 }
 
 /**

@@ -364,7 +364,6 @@ async def test_conflicts_show_both_values_and_keep_the_text(node: Node, browser:
 async def test_failures_keep_the_text_and_a_lost_response_counts_as_saved(node: Node, browser: Browser) -> None:
     table = await edit_shop(browser, node)
     page = table.page
-    page.expect_errors("status of 409")
     requests = await Requests.intercept(table.keys)
     await table.change("db/host", "db-2")
     await table.press("Delete level")
@@ -396,6 +395,118 @@ async def test_failures_keep_the_text_and_a_lost_response_counts_as_saved(node: 
     await page.click("folder-retry")
     await page.until_text("folder-rows", "db-3")
     assert await page.text("value-message") == ""
+
+
+async def save_without_response(table: FolderPage) -> Requests:
+    """Save the draft. The node gets the write, but the page gets a proxy's 504."""
+    requests = await Requests.intercept(table.keys)
+    await requests.replace(f"{IS_WRITE} ? new Response('', {{status: 504}}) : null")
+    await table.save("A proxy responded with status 504", "folder-problem")
+    await requests.replace("null")
+    return requests
+
+
+@pytest_twisted.ensureDeferred
+async def test_changes_that_are_taken_back_after_a_lost_response_are_conflicts(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    await table.change("db/host", "db-2")
+    await table.press("Delete password")
+    await table.add("new", "1")
+    requests = await save_without_response(table)
+    await table.change("db/host", "db-1")
+    await table.press("Keep password")
+    await table.press("Delete the new key")
+    await requests.replace("path.endsWith('limit=1') ? new Response('', {status: 502}) : null")
+    await table.review_fails("Not saved. A proxy responded with status 502")
+    await requests.replace("null")
+    await table.review_fails("Not saved: 3 keys changed meanwhile, perhaps by your earlier attempt")
+    await table.change("level", "debug")
+    await table.press("Keep mine: db/host")
+    await table.review_fails("Not saved: 2 keys changed meanwhile")
+    for name in ("password", "new"):
+        await table.press(f"Keep mine: {name}")
+    assert SECRET not in await table.fields()
+    await table.save("Saved 4 keys")
+    assert values(node) == SHOP | {"level": "debug"}
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_row_that_is_renamed_after_a_lost_response_leaves_no_key(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    await table.add("wrokers", "8")
+    requests = await save_without_response(table)
+    await table.fill("Name of the new key", "workers")
+    # As after an election, when the page has not yet heard of the new leader.
+    await table.page.evaluate("import('./static/api.js').then((api) => api.setStaleReads(true))")
+    await table.review_fails("Not saved: 1 key changed meanwhile")
+    (read,) = await requests.sent("prefix=shop%2Fwrokers")
+    assert "stale=true" not in read
+    await table.press("Keep mine: wrokers")
+    await table.save("Saved 2 keys")
+    assert values(node) == SHOP | {"workers": "8"}
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_value_without_a_field_is_not_put_back_empty(node: Node, browser: Browser) -> None:
+    merge(node, {"long": "x" * 1025})
+    send(node, "PUT", "/kv/shop/binary", b"\xff")
+    names = ("binary", "long")
+    table = await edit_shop(browser, node)
+    for name in names:
+        await table.press(f"Delete {name}")
+    await save_without_response(table)
+    for name in names:
+        await table.press(f"Keep {name}")
+    merge(node, {"long": ""})
+    await table.review_fails("Not saved: 2 keys changed meanwhile")
+    await assert_readable(table.page, "Use theirs")
+    for name in names:
+        text = (await table.values())[name]
+        assert "cannot put this value back" in text
+        assert "Keep mine" not in text
+        await table.press(f"Use theirs: {name}")
+    merge(node, {"binary": "a colleague's"})
+    await table.review_fails("There is nothing to review")
+
+
+@pytest_twisted.ensureDeferred
+async def test_keep_mine_keeps_an_empty_value(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    table.page.expect_errors("status of 409")
+    theirs = {"proxy": "theirs", "token": SECRET, "long": "x" * 1025}
+    for name in theirs:
+        await table.page.click("folder-add")
+        await table.page.type(name)
+    merge(node, theirs)
+    await table.review_fails("Not saved: 3 keys changed meanwhile")
+    for name in theirs:
+        await table.press(f"Keep mine: {name}")
+    assert (await table.fields())[-3:] == ["", "", ""]
+    await table.save("Saved 3 keys")
+    assert values(node) == SHOP | dict.fromkeys(theirs, "")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_review_warns_of_pasted_settings_and_second_names(node: Node, browser: Browser) -> None:
+    merge(node, {"a=b": "1", "a-b": "1"})
+    table = await edit_shop(browser, node)
+    await table.change("a=b", "2")
+    await table.press("Delete level")
+    for name in ("LEVEL", "Logging:Level", "é", "ü"):
+        await table.add(name, "1")
+    await table.review()
+    assert await table.page.text("question-warning") == ""
+    await table.keys.answer("no")
+    for name in ("POOL=5", "pool: 5", "DB_HOST", "x.y", "x-y"):
+        await table.add(name, "1")
+    preview = await table.review()
+    for warning in (
+        "“POOL=5” looks like a name with its value",
+        "“pool: 5” looks like a name with its value",
+        "“db/host” and “DB_HOST” give the same variable, DB_HOST",
+        "“x.y” and “x-y” give the same variable, X_Y",
+    ):
+        assert preview.count(warning) == 1
 
 
 @pytest_twisted.ensureDeferred
