@@ -10,14 +10,21 @@ from tests.support.person import CTRL_C, Person
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows has neither signals nor pseudo-terminals")
 
+CTRL_BACKSLASH = b"\x1c"
+INTERRUPTS = pytest.mark.parametrize("key", [CTRL_C, CTRL_BACKSLASH], ids=["SIGINT", "SIGQUIT"])
+
 WAITS = "echo opened; while :; do sleep 0.1; done"
 
 
-def edit_with(node, folder, script):
-    """Edit a key with a shell script, which gets the file as ``$0``."""
+def edit_with(node, folder, script, before=""):
+    """Edit a key with a shell script, which gets the file as ``$0``.
+
+    ``before`` begins the editor's command with something that only a shell understands.
+    """
     node.put("host", b"old")
-    editor = shlex.join(["sh", "-c", script])
-    return Person("edit", "host", MINICLOUD_SERVER=node.address, VISUAL=editor, TMPDIR=str(folder))
+    script = f"ulimit -c 0; {script}"  # SIGQUIT must leave no core file.
+    editor = f'{before} sh -c "$SCRIPT"' if before else shlex.join(["sh", "-c", script])
+    return Person("edit", "host", MINICLOUD_SERVER=node.address, VISUAL=editor, SCRIPT=script, TMPDIR=str(folder))
 
 
 def kept(folder):
@@ -31,16 +38,19 @@ def test_the_editor_reads_the_terminal_before_the_question_does(node, tmp_path):
     assert (person.status(), node.get("host"), list(tmp_path.iterdir())) == (0, b"new", [])
 
 
-def test_a_ctrl_c_that_ends_the_editor_keeps_the_saved_changes(node, tmp_path):
-    person = edit_with(node, tmp_path, f'echo new >"$0"; {WAITS}')
-    person.wait_for(b"opened", then=CTRL_C)
+@INTERRUPTS
+def test_an_interrupt_that_ends_the_editor_keeps_the_saved_changes(node, tmp_path, key):
+    person = edit_with(node, tmp_path, f'echo new >"$0"; trap "exit 131" QUIT; {WAITS}')  # bash ignores SIGQUIT.
+    person.wait_for(b"opened", then=key)
     person.wait_for(b"kept in", b"Nothing was sent", then=b"")
     assert (person.status(), node.get("host"), kept(tmp_path)) == (-signal.SIGINT, b"old", {"value.txt": "new"})
 
 
-def test_a_ctrl_c_that_the_editor_handles_does_not_end_the_edit(node, tmp_path):
-    person = edit_with(node, tmp_path, f"""trap 'echo new >"$0"; exit 0' INT; {WAITS}""")
-    person.wait_for(b"opened", then=CTRL_C)
+@INTERRUPTS
+@pytest.mark.parametrize("before", ["", "LC_ALL=C", "export LC_ALL=C;"])
+def test_an_interrupt_that_the_editor_handles_does_not_end_the_edit(node, tmp_path, key, before):
+    person = edit_with(node, tmp_path, f"""trap 'echo new >"$0"; exit 0' INT QUIT; {WAITS}""", before)
+    person.wait_for(b"opened", then=key)
     person.wait_for(b"[y/N]", then=b"y\n")
     assert (person.status(), node.get("host")) == (0, b"new")
 
@@ -57,3 +67,25 @@ def test_an_editor_that_is_killed_keeps_its_swap_file(node, tmp_path):
     person = edit_with(node, tmp_path, 'echo unsaved >"${0%/*}/.swp"; kill -KILL $$')
     person.wait_for(b"status 137", b"may have your unsaved text", then=b"")
     assert (person.status(), kept(tmp_path)) == (1, {"value.txt": "old", ".swp": "unsaved\n"})
+
+
+def test_sigquit_at_the_question_keeps_the_changes(node, tmp_path):
+    person = edit_with(node, tmp_path, 'echo new >"$0"')
+    person.wait_for(b"[y/N]", then=CTRL_BACKSLASH)
+    person.wait_for(b"kept in", then=b"")
+    assert (person.status(), node.get("host"), kept(tmp_path)) == (-signal.SIGINT, b"old", {"value.txt": "new"})
+
+
+@pytest.mark.parametrize(
+    ("editor", "message", "status"),
+    [("", b"1 key written", 0), ('"$HOME"/nano', b"1 key written", 0), ('"$HOME"/none', b"VISUAL or EDITOR", 1)],
+)
+def test_nano_is_found_without_vi_and_through_a_variable(node, tmp_path, editor, message, status):
+    node.put("host", b"old")
+    nano = tmp_path / "nano"
+    nano.write_text('#!/bin/sh\necho new >"$1"\n')
+    nano.chmod(0o700)
+    folders = dict.fromkeys(("HOME", "PATH", "TMPDIR"), str(tmp_path))
+    person = Person("edit", "host", "--yes", MINICLOUD_SERVER=node.address, VISUAL="", EDITOR=editor, **folders)
+    person.wait_for(message, then=b"")
+    assert person.status() == status

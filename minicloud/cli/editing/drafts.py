@@ -13,6 +13,9 @@ from typing import NoReturn
 
 from attrs import field, frozen
 
+from minicloud.cli.display.output import named_keys
+from minicloud.cli.settings.names import keys_by_variable
+
 
 @frozen
 class Changes:
@@ -62,6 +65,18 @@ class Draft(ABC):
     def seen_revisions(self, changes: Changes) -> dict[str, int]:
         """Return the revision that each changed key must still have. A new key has 0."""
         return {name: self.revisions.get(name, 0) for name in (*changes.values, *changes.deleted)}
+
+    def variable_warnings(self, changes: Changes) -> list[str]:
+        """Return a warning for each variable to which a new key gives a second name, such as
+        ``DB_HOST`` beside ``db/host``.
+        """
+        added = {self.prefix + name for name in changes.values if name not in self.revisions}
+        staying = {self.prefix + name for name in self.revisions.keys() - changes.deleted}
+        return [
+            f"Warning: the keys {named_keys(keys)} give the same variable {variable}, so 'cloudctl run' would fail."
+            for variable, keys in keys_by_variable(self.prefix, sorted(added | staying)).items()
+            if len(keys) > 1 and not added.isdisjoint(keys)
+        ]
 
     def json_warnings(self, changes: Changes) -> list[str]:
         """Return a warning for each JSON object or array that the changes make invalid."""

@@ -11,6 +11,8 @@ import pytest
 
 from minicloud.cli.commands import edit
 from minicloud.cli.editing import draft_file
+from minicloud.cli.editing.editor_command import Editor
+from minicloud.client import TwistedClient
 from tests.unit.cli.in_process import RecordingTerminal
 from tests.unit.cli.real_routes import simulated_cluster, token_file, versions
 
@@ -200,6 +202,7 @@ def test_what_is_saved_during_the_question_is_kept(cloudctl, shop, editor, draft
     editor([("db-old", "db-new")])
     done = cloudctl("edit", "shop/db/host")
     assert (stored(cloudctl)["db/host"], kept_text(done, drafts)) == ("db-new", "late")
+    assert (cloudctl(*suggested(done)).status, stored(cloudctl)["db/host"]) == (0, "late")
 
 
 @pytest.mark.thorough
@@ -297,6 +300,105 @@ def test_a_token_needs_only_the_keys_that_it_changes(cloudctl, network, editor, 
     refused = cloudctl("edit", "shop/", "--yes", *token)
     assert refused.status == 1 and "mine" in kept_text(refused, drafts)
     assert stored(cloudctl) == SHOP | {"db/host": "db-new", "db/password": "hunter3"}
+
+
+def crash():
+    raise click.ClickException("the editor has failed")
+
+
+@pytest.mark.thorough
+def test_a_second_name_is_named_before_the_question_and_written_with_yes(cloudctl, shop, editor, monkeypatch):
+    answers(monkeypatch, "n", "n")
+    editor([("legacy", "DB_HOST")], [("legacy", "DB_HOST")])
+    declined = cloudctl("edit", "shop/")
+    assert declined.err.index("'shop/DB_HOST', 'shop/db/host'") < declined.err.index("Nothing was changed")
+    assert "same variable DB_HOST" in cloudctl("edit", "shop/", "--yes").err
+    assert "DB_HOST" in stored(cloudctl)
+
+
+@pytest.mark.thorough
+def test_each_run_of_a_graphical_editor_waits_for_its_window(cloudctl, shop, editor, drafts, monkeypatch):
+    saved_before_answer = iter([("first", ""), ("first", "n"), ("first", "y"), ("second", ""), ("second", "y")])
+
+    def ask(_question):
+        text, answer = next(saved_before_answer)
+        next(drafts.glob("*/*")).write_text(text)
+        return answer
+
+    answers(monkeypatch)
+    monkeypatch.setattr("click.termui.visible_prompt_func", ask)
+    monkeypatch.setattr(edit, "find_editor", lambda: Editor(command=[], name="code"))
+    editor([], [])
+    done = cloudctl("edit", "shop/db/host")
+    assert (done.status, stored(cloudctl)["db/host"], directories_in(drafts)) == (0, "second", [])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("command", "options", "has_hint"),
+    [(["code"], ["--yes"], True), (["sed"], [], True), (["vim"], [], False), (["vim", "-g"], ["--yes"], True)],
+)
+def test_otherwise_an_unchanged_file_gets_no_question(cloudctl, shop, editor, monkeypatch, command, options, has_hint):
+    answers(monkeypatch)
+    monkeypatch.setattr(edit, "find_editor", lambda: Editor(command=command, name=command[0]))
+    editor([])
+    done = cloudctl("edit", "shop/", *options)
+    assert (done.status, "code --wait" in done.err) == (0, has_hint)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("method", "query", "flags"), [("PUT", "?flags=7", 7), ("DELETE", "", 0)])
+def test_continuing_keeps_the_flags_if_the_key_still_exists(cloudctl, shop, editor, method, query, flags):
+    editor([("unused", "mine"), lambda: shop.ask(method, f"/v1/kv/shop/legacy{query}")])
+    done = cloudctl("edit", "shop/legacy", "--yes", "--hide-values")
+    assert "--diff --hide-values" in done.err
+    assert (cloudctl(*suggested(done)).status, stored(cloudctl)["legacy"]) == (0, "mine")
+    assert json.loads(shop.ask("GET", "/v1/kv/shop/legacy").body)[0]["Flags"] == flags
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("option", ["--hide-values", "--hide-secrets"])
+def test_continuing_hides_what_the_edit_hides(cloudctl, shop, editor, option):
+    editor([("hunter2", "hunter3"), lambda: shop.put("shop/db/password", b"rotated")])
+    done = cloudctl("edit", "shop/", "--yes", option)
+    assert f"--diff {option}" in done.err
+    continued = cloudctl(*suggested(done), "--yes")
+    assert continued.status == 0 and "hunter" not in continued.err
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("ending", [crash, ("unused", "[unused")], ids=["changes", "whole text"])
+def test_a_kept_file_comes_with_the_keys_that_it_would_revert(cloudctl, shop, editor, ending):
+    editor([("hunter2", "mine"), ("db-old", "db-new"), lambda: shop.put("shop/db/password", b"rotated"), ending])
+    done = cloudctl("edit", "shop/", "--yes")
+    assert done.status == 1 and "somebody has changed 'shop/db/password', and" in done.err
+
+
+@pytest.mark.thorough
+def test_a_key_that_already_has_the_kept_value_is_not_named(cloudctl, shop, editor):
+    editor([("hunter2", "mine"), lambda: shop.put("shop/db/password", b"mine"), crash])
+    assert "Hint" not in cloudctl("edit", "shop/", "--yes").err
+
+
+@pytest.mark.thorough
+def test_the_changes_are_kept_before_the_cluster_is_asked_about_them(cloudctl, shop, editor, drafts, monkeypatch):
+    def give_up_waiting(*_arguments):
+        assert "hunter2" not in next(drafts.glob("*/*")).read_text()
+        raise KeyboardInterrupt
+
+    editor([("db-old", "db-new"), lambda: monkeypatch.setattr(TwistedClient, "pages", give_up_waiting), crash])
+    done = cloudctl("edit", "shop/", "--yes")
+    assert "db-new" in kept_text(done, drafts) and "others may have changed" in done.err
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("folder", ["-old", "東京\u3000本社"], ids=["like an option", "unusual space"])
+def test_suggested_commands_find_an_awkward_name(cloudctl, world, editor, folder):
+    cloudctl("put", "--", f"{folder}/host", "db-old")
+    editor([("db-old", "db-new"), crash])
+    assert cloudctl(*suggested(cloudctl("edit", "--yes", "--", f"{folder}/host"))).status == 0
+    listing = cloudctl("get", "--", folder).err.partition("run 'cloudctl ")[2].rpartition("'")[0]
+    assert b"db-new" in cloudctl(*shlex.split(listing)).out
 
 
 REAL_EDITOR = """

@@ -8,7 +8,8 @@ from pathlib import Path
 import click
 import pytest
 
-from minicloud.cli.editing.editor import find_editor, run_editor
+from minicloud.cli.editing.editor import run_editor
+from minicloud.cli.editing.editor_command import _split_for_windows, find_editor
 
 IS_WINDOWS = sys.platform == "win32"
 
@@ -36,7 +37,7 @@ def test_visual_comes_before_editor_and_that_before_the_default(monkeypatch, tmp
     chosen = []
     for variable, value in (("VISUAL", " "), ("EDITOR", "second"), ("VISUAL", "first")):
         monkeypatch.setenv(variable, value)
-        chosen.append(Path(find_editor()[0]).stem)
+        chosen.append(Path(find_editor().command[0]).stem)
     assert chosen == [default, "second", "first"]
 
 
@@ -44,7 +45,7 @@ def test_a_path_with_spaces_needs_quotes_only_before_arguments(monkeypatch, tmp_
     path = str(script(tmp_path / "Program Files", "code"))
     for command, arguments in ((path, []), (f'"{path}" --wait', ["--wait"]), (f"'{path}' 'a b'", ["a b"])):
         monkeypatch.setenv("EDITOR", command)
-        assert find_editor() == [shutil.which(path), *arguments]
+        assert find_editor().command == [shutil.which(path), *arguments]
 
 
 def test_a_script_on_the_path_gets_its_arguments_and_the_file(monkeypatch, tmp_path):
@@ -61,3 +62,29 @@ def test_an_editor_that_cannot_start_gets_advice(monkeypatch, command):
     monkeypatch.setenv("EDITOR", command)
     with pytest.raises(click.ClickException, match="VISUAL or EDITOR"):
         find_editor()
+
+
+def test_no_shell_alters_the_arguments_of_a_program(monkeypatch):
+    monkeypatch.setenv("EDITOR", f'"{sys.executable}" "s/a/pa$word/" s|a|b|;s/c/d/ ~ *')
+    assert find_editor().command[1:] == ["s/a/pa$word/", "s|a|b|;s/c/d/", "~", "*"]
+
+
+def test_a_path_needs_no_extension(monkeypatch, tmp_path):
+    (tmp_path / "code").write_text("#!/bin/sh\n")
+    path = script(tmp_path, "code")
+    monkeypatch.setenv("EDITOR", f'"{tmp_path / "code"}" --profile="My Work"')
+    editor = find_editor()
+    assert (editor.command, editor.name) == ([str(path), "--profile=My Work"], "code")
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ('code --profile="My Work" -w', ["code", "--profile=My Work", "-w"]),
+        (r"C:\O'Brien\ed.exe 'a b'", [r"C:\O'Brien\ed.exe", "a b"]),
+        ('sed s/"a"/"b"/', ["sed", 's/"a"/"b"/']),
+        ("""sed 's/a/ --b="c" /'""", ["sed", 's/a/ --b="c" /']),
+    ],
+)
+def test_on_windows_quotes_enclose_only_a_word_or_the_value_of_an_option(line, words):
+    assert _split_for_windows(line) == words

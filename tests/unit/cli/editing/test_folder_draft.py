@@ -6,6 +6,7 @@ from codecs import BOM_UTF8
 
 import click
 import pytest
+from attrs import evolve
 
 from minicloud.cli.editing import folder_draft
 from minicloud.cli.editing.drafts import Changes, EmptyText
@@ -183,3 +184,52 @@ def test_a_folder_beyond_the_limits_is_refused_before_it_is_read_whole(monkeypat
     with pytest.raises(click.ClickException, match="Edit a subfolder"):
         FolderDraft.of("shop/", items)
     assert list(items)
+
+
+@pytest.mark.parametrize("save", ["saves exactly", "Notepad"])
+def test_lines_are_joined_only_on_request(save):
+    draft = draft_of(SHOP)
+
+    def stored(typed):
+        return draft.changes(EDITORS[save](draft.text.replace(b"hunter2", typed.encode()))).values["password"]
+
+    for typed in ("'a\nb'", '"a\n  b"', "'a\\\n  b'", '"a\\\\\n  b"', '"a\\\n  b\n  c"', "'a\n\nb'", "a\n  b"):
+        with pytest.raises(BadInput, match=r"line 7: .*NAME: \|"):
+            stored(typed)
+    assert stored('"a\\\n  b"') == b"ab"
+    assert stored(">-\n  a\n  b") == b"a b"
+    assert stored("\n  'a'") == b"a"
+
+
+@pytest.mark.parametrize(
+    "value", [b"a\n\tb\n", b"a\r\nb", b"a \nb", b"a\nb ", BOM_UTF8 + b"a\nb", b"a\n  b\n", b"a\n\xff"]
+)
+def test_a_comment_says_how_to_edit_lines_that_are_shown_as_one(value):
+    draft = draft_of({"a.conf": value, "single": b"a\tb\n"})
+    commands = re.findall(rb"(?m)^# .*: (cloudctl .*)", draft.text)
+    is_one_line = b'a.conf: "' in draft.text
+    assert commands == ([b"cloudctl edit shop/a.conf"] if is_one_line else [])
+
+
+def test_only_a_new_second_name_of_a_variable_gets_a_warning():
+    draft = draft_of(SHOP | {"PASSWORD": b"other"})
+    (warning,) = draft.variable_warnings(Changes({"DB_HOST": b"db2"}))
+    assert "'shop/DB_HOST', 'shop/db/host'" in warning
+    assert draft.variable_warnings(Changes({"a-b": b"1", "a/b": b"2"}))
+    assert not draft.variable_warnings(Changes({"DB_HOST": b"db2"}, deleted=("db/host",)))
+    assert not draft.variable_warnings(Changes({"password": b"new", "workers": b"8"}))
+
+
+def test_an_emptied_heading_is_not_compared_with_every_name():
+    comparisons = []
+
+    class Name(str):
+        def startswith(self, prefix):
+            comparisons.append(prefix)
+            return super().startswith(prefix)
+
+    values = {Name(f"tenant{number}/beta"): b"x" for number in range(50)} | {"host": b"db1"}
+    draft = evolve(draft_of(values), values=values)
+    changes = draft.changes(draft.text.replace(b"  beta: x\n", b""))
+    assert (changes.values, len(changes.deleted)) == ({}, 50)
+    assert len(comparisons) <= 50
