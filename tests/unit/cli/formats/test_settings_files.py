@@ -77,6 +77,15 @@ def test_yaml_holds_any_value() -> None:
     assert as_apply_reads(dump("yaml", settings(values))) == values
 
 
+@pytest.mark.parametrize("text", ["Q:\nÉté? \nA:\n", "Q:\nÉté?\n", 'C:\temp "a" \\', "\\" + "a" * 400 + "\tb"])
+def test_text_whose_escapes_look_like_a_windows_path_stays_text(text: str) -> None:
+    values = {"first": text.encode(), "second": b"a\tb"}
+    content = dump("yaml", settings(values))
+    assert as_apply_reads(content) == values
+    assert YAML(typ="safe").load(content)["first"] == text
+    assert rb'second: "a\tb"' in content
+
+
 def test_variables_are_read_as_they_were() -> None:
     values = variables(1000)
     assert as_apply_reads(dump("env", settings(values))) == values
