@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from minicloud.inputs.env_text import Assignment
-from minicloud.inputs.text import BadInput
+from minicloud.inputs.text import UNUSUAL_SPACE, BadInput, unusual_space_error
 from minicloud.inputs.value_counts import PROPERTY
 
 MAX_VALUE_LINES = 500
@@ -15,6 +15,8 @@ _CONTINUATION = re.compile(r"\\\n[ \t\f]*")
 _NAME_AND_SIGN = re.compile(r"[ \t\f]*+(?:\\.|[^ \t\f=:])++[ \t\f]*+[=:]")
 _BASE64_BLOCK = re.compile(r"^(?:[A-Za-z0-9+/]{64,}+\n?)++(?:[A-Za-z0-9+/]*+={1,2}$)?", re.MULTILINE)
 """Matches ciphertext, as gpg and openssl write it. Its last line can look like ``NAME=``."""
+_SPACE_AROUND_NAME = re.compile(rf"[ \t\f]*+(?:{UNUSUAL_SPACE}|[^\s=:\\]++ *+{UNUSUAL_SPACE}(?=\s*+[=:]))")
+"""Matches an unusual space in the indentation, or between the name and its ``=``."""
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _COMMENT_BLOCK = re.compile(r"^[ \t\f]*+([#!]).*(?:\n[ \t\f]*+\1.*)*+", re.MULTILINE)
 """Matches adjacent comment lines that begin with the same character."""
@@ -60,6 +62,8 @@ def _parse(source: str, line: int) -> Assignment:
 
     if source.count("\n") >= MAX_VALUE_LINES:
         raise BadInput(f"expected a value of at most {MAX_VALUE_LINES} lines; join some of its lines", line)
+    if found := _SPACE_AROUND_NAME.match(source):
+        raise unusual_space_error(found[0][-1], line)
     try:
         # Join the lines here, because javaproperties needs quadratic time for that.
         parsed = javaproperties.loads(_CONTINUATION.sub("", source))

@@ -67,6 +67,13 @@ def parse(text: str) -> dict[str, Any]:
     Floats and times are kept as they are written. Integers are converted to decimal notation.
     """
     _check_nesting(text)
+    try:
+        return _parse(text)
+    except RecursionError:
+        raise BadInput("the TOML is nested too deeply") from None
+
+
+def _parse(text: str) -> dict[str, Any]:
     document = _load(text)
     for string in _STRING_OR_COMMENT.finditer(text):
         if string[0].startswith('"') and WINDOWS_PATH.match(string[0].lstrip('"')):
