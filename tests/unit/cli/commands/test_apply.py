@@ -4,8 +4,10 @@ import json
 
 import pytest
 
+from minicloud.client import TwistedClient
+from minicloud.kv.commands import Edit, Rewrite
 from tests.unit.cli.in_process import pipe_in
-from tests.unit.cli.real_routes import simulated_cluster
+from tests.unit.cli.real_routes import simulated_cluster, token_file
 
 
 def stored(cloudctl, prefix):
@@ -147,3 +149,86 @@ def test_a_token_that_cannot_list_the_folder_can_merge_its_own_keys(cloudctl, ne
     assert cloudctl("list", "shop/").status == 1
     assert merge(cloudctl, monkeypatch, "db: {host: new}").status == 0
     assert world.value("shop/db/host") == b"new"
+
+
+def fill_shop(world, *names):
+    world.apply(Rewrite(tuple(Edit(f"shop/{name}", 0, b"old") for name in names)))
+
+
+@pytest.mark.parametrize("options", [(), ("--format", "dotenv")])
+def test_a_variable_of_an_env_file_means_the_key_that_gives_it(cloudctl, world, monkeypatch, options):
+    fill_shop(world, "db/host", "PORT", "port")
+    text = "DB_HOST=db2\nPORT=80\nNEW_FLAG=on\n"
+    assert "~ shop/db/host: old -> db2" in merge(cloudctl, monkeypatch, text, *options).err
+    assert stored(cloudctl, "shop/") == {"db/host": "db2", "PORT": "80", "port": "old", "NEW_FLAG": "on"}
+    assert merge(cloudctl, monkeypatch, text, "--check", *options).status == 0
+
+
+@pytest.mark.parametrize(
+    ("text", "form", "message"),
+    [
+        ("A_B=1", "env", "several keys give the variable A_B: 'shop/a-b', 'shop/a/b'"),
+        ("PORT=1\nport=old", "env", "'PORT' and 'port' both mean the key 'shop/port'"),
+        ("db.host=1", "env", "would be added beside"),
+        ("DB_HOST=1", "properties", "would be added beside"),
+    ],
+)
+def test_a_merge_guesses_no_key(cloudctl, world, monkeypatch, text, form, message):
+    fill_shop(world, "a-b", "a/b", "port", "db/host")
+    revision = world.revision()
+    refused = merge(cloudctl, monkeypatch, text, "--format", form)
+    assert (refused.status, world.revision()) == (1, revision)
+    assert message in refused.err
+
+
+def test_without_merge_a_variable_is_a_key_of_its_own(cloudctl, world, monkeypatch):
+    fill_shop(world, "db/host")
+    pipe_in(monkeypatch, b"DB_HOST=db2")
+    cloudctl("apply", "-", "--prefix", "shop/", "--yes")
+    assert stored(cloudctl, "shop/") == {"DB_HOST": "db2"}
+
+
+@pytest.mark.parametrize("form", ["plain", "json"])
+def test_a_value_is_masked_if_its_variable_or_its_key_suggests_a_secret(cloudctl, world, monkeypatch, form):
+    fill_shop(world, "api/key/stripe", "secrets/ttl")
+    text = "API_KEY_STRIPE=hunter2\nSECRETS_TTL=hunter2\n"
+    shown = merge(cloudctl, monkeypatch, text, "--dry-run", "--hide-secrets", "-o", form).out
+    assert shown.count(b"****") == 4
+    assert b"hunter2" not in shown
+
+
+def test_a_merge_lists_the_folder_only_for_new_names_and_only_once(cloudctl, world, monkeypatch):
+    fill_shop(world, "PORT", "db/host")
+    listed = []
+    pages = TwistedClient.pages
+
+    def recording_pages(client, prefix, **options):
+        listed.append(prefix)
+        return pages(client, prefix, **options)
+
+    monkeypatch.setattr(TwistedClient, "pages", recording_pages)
+    assert (merge(cloudctl, monkeypatch, "PORT=1").status, listed) == (0, [])
+    assert (merge(cloudctl, monkeypatch, "DB_HOST=1\nNEW=1").status, listed) == (0, ["shop/"])
+
+
+@pytest.mark.thorough
+def test_unchanged_variables_do_not_count_towards_the_limit_of_changes(cloudctl, world, monkeypatch):
+    names = [f"a{number}" for number in range(10_000)]
+    fill_shop(world, *names)
+    fill_shop(world, "db/host")
+    unchanged = "".join(f"{name.upper()}=old\n" for name in names)
+    assert merge(cloudctl, monkeypatch, f"{unchanged}DB_HOST=new\n").out.startswith(b"1 key written")
+    assert world.value("shop/db/host") == b"new"
+
+
+@pytest.mark.thorough
+def test_a_token_needs_to_write_only_the_key_that_a_variable_means(cloudctl, network, monkeypatch, tmp_path):
+    world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    fill_shop(world, "db/host", "mail/host")
+    reader = token_file(cloudctl, tmp_path, "reader", "--prefix", "shop/db/", "--read-prefix", "shop/")
+    narrow = token_file(cloudctl, tmp_path, "narrow", "--prefix", "shop/db/")
+    assert merge(cloudctl, monkeypatch, "DB_HOST=db2", "--token-file", reader).status == 0
+    assert "'shop/mail/host'" in merge(cloudctl, monkeypatch, "MAIL_HOST=1", "--token-file", reader).err
+    # This token cannot see whether other keys give the variable, too.
+    assert merge(cloudctl, monkeypatch, "DB_HOST=db3", "--token-file", narrow).status == 1
+    assert stored(cloudctl, "shop/") == {"db/host": "db2", "mail/host": "old"}
