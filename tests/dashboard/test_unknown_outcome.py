@@ -39,6 +39,7 @@ OUTCOME_UNKNOWN = {
 WITHOUT_EFFECT = [
     errors.NotLeader(None),
     errors.ProposalLost(None),
+    errors.CheckFailed("k", 7),
     errors.Overloaded(3),
     errors.OutcomesFull(),
     errors.ResultsFull(9000),

@@ -170,9 +170,9 @@ def proposed_again_after_an_election(patcher: Patcher) -> None:
     original = Proposals.propose
     original_finish = Driver._follow_up
 
-    def propose(self, command, timeout_s, on_outcome, attribution):
+    def propose(self, command, timeout_s, on_outcome, attribution, last_check):
         asked = Deferred().addCallback(on_outcome)
-        original(self, command, timeout_s, asked.callback, attribution)
+        original(self, command, timeout_s, asked.callback, attribution, last_check)
         vars(self).setdefault("waiting", []).append((asked, command, self._raft.current_term))
 
     def finish(driver, ready):
