@@ -44,6 +44,8 @@ class TrueUndo:
 
     wanted: dict[str, Content] = field(factory=dict)
     """The keys that must change."""
+    targets: dict[str, Content] = field(factory=dict)
+    """For an undo by revision or author: the old state of each key, even if it needs no change."""
     conflicts: set[str] = field(factory=set)
     """The keys that must be left out, because others have changed them since, or because they expire or are held."""
     back_already: set[str] = field(factory=set)
@@ -177,10 +179,11 @@ def _take_back(
     if not selected:
         return
     true.selected_keys += 1
+    true.targets[key] = _content_at(versions, selected[0].revision - 1)
     since_first = [each for each in versions if each.revision >= selected[0].revision]
     if is_in_use or since_first != selected:
         true.conflicts.add(key)
-        is_back = _content_at(versions, selected[0].revision - 1) == _content_at(versions, versions[-1].revision)
+        is_back = true.targets[key] == _content_at(versions, versions[-1].revision)
         if is_back and not is_in_use:
             true.back_already.add(key)
     else:

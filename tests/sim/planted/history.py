@@ -10,7 +10,7 @@ from minicloud.kv import rewrites
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.history import key_histories, repeats, undo
 from minicloud.kv.history.age_clock import AgeClock
-from minicloud.kv.history.plans import LeftOut
+from minicloud.kv.history.plans import EditPlan, LeftOut
 from minicloud.kv.history.reads import KnownKey
 from minicloud.kv.history.recording import StoreHistory
 from minicloud.kv.history.versions import DroppedRepeats, SavedKeyHistories
@@ -123,6 +123,11 @@ def busy_key_blocks_undo_by(patcher: Patcher) -> None:
         return original(selective)
 
     patcher.set(undo._SelectiveUndo, "finish", finish)
+
+
+@bug_for_programs("The leader does not check the keys of a merge, a copy or an undo that need no edit.")
+def unedited_keys_not_checked(patcher: Patcher) -> None:
+    patcher.set(EditPlan, "outdated_key", lambda plan, store: None)
 
 
 @bug_for_programs("The plan of a partial undo is accepted for any other undo.")

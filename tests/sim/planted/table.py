@@ -218,6 +218,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "undo_by_ignores_others": (1, "an undo restores the keys"),
     "partial_undo_hides_keys": (1, "an undo restores the keys"),
     "busy_key_blocks_undo_by": (3, "an undo restores the keys"),
+    "unedited_keys_not_checked": (8, "requests that race leave no mix"),
     "retry_has_a_new_key": (0, "a write counts once"),
     "unknown_outcome_called_unavailable": (6, "a write that has failed changes nothing"),
     "attempts_ignore_the_deadline": (0, "no call outlives its timeout"),

@@ -64,27 +64,29 @@ class CopyModel:
 
     def allows_plan(self, edits: Edits, states: Sequence[State]) -> bool:
         """Return whether a search that has run during ``states`` may have found these edits."""
-        return any(self._allows(edits, source, written_in=states, kept_in=states) for source in states)
+        return any(self._allows(edits, source, states) for source in states)
 
     def allows_entry(self, entry: Applied, states: Sequence[State]) -> bool:
         """Return whether an entry is right. ``states`` are those from the call's start to the entry.
 
         A copy may have read its source in any one of them. A move must take the source as the entry
-        finds it, or it would lose a write.
+        finds it, or it would lose a write. All target keys count as the entry finds them.
         """
         sources = [entry.before] if self.is_move else states
-        kept_in = [entry.before] if self._mirrors_folder else states
         return any(
-            self._allows(entry.changes, source, written_in=[entry.before], kept_in=kept_in)
-            and self._has_true_copies(entry, source)
+            self._allows(entry.changes, source, [entry.before]) and self._has_true_copies(entry, source)
             for source in sources
         )
 
-    def _allows(self, edits: Edits, source: State, *, written_in: Sequence[State], kept_in: Sequence[State]) -> bool:
+    def is_done_in(self, target: State, sources: Sequence[State]) -> bool:
+        """Return whether the target needs no edit, for one of these states of the source."""
+        return any(self._allows({}, source, [target]) for source in sources)
+
+    def _allows(self, edits: Edits, source: State, targets: Sequence[State]) -> bool:
         """Compare the edits with one state of the source.
 
-        Each edited key must need its edit in a state of ``written_in``. Each other target key must
-        need none in a state of ``kept_in``.
+        Each edited key must need its edit in one of the ``targets``. Each other target key must
+        need none in one of them.
         """
         originals = self.originals(source)
         deleted = {key for key, value in edits.items() if value is None}
@@ -92,14 +94,14 @@ class CopyModel:
             return False
         for key, original in originals.items():
             if key in edits:
-                actions = {self._action(original, state.get(key)) for state in written_in}
+                actions = {self._action(original, state.get(key)) for state in targets}
                 may_write = "write" in actions or (self._mirrors_folder and "keep" in actions)
                 is_right = may_write and edits[key] == original.value
             else:
-                is_right = any(self._action(original, state.get(key)) == "keep" for state in kept_in)
+                is_right = any(self._action(original, state.get(key)) == "keep" for state in targets)
             if not is_right:
                 return False
-        return any(deleted == self._deletes(source, state) for state in written_in)
+        return any(deleted == self._deletes(source, state) for state in targets)
 
     def _has_true_copies(self, entry: Applied, source: State) -> bool:
         return all(

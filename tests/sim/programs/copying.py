@@ -21,7 +21,7 @@ from tests.sim.programs.copy_model import CopyModel
 from tests.sim.programs.keys import REPEATED_VALUE
 from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, MethodCall, Program, Unverifiable, expect
 from tests.sim.programs.reviewing import ONLY_SHOWN, listed_edits, take_time
-from tests.sim.programs.undoing import Edits, check_counts, edits_of
+from tests.sim.programs.undoing import NO_MIX, Edits, check_counts, edits_of
 from tests.sim.violation import Violation
 
 TRUE_COPY = "a copy has its source's keys, and a move loses none"
@@ -198,6 +198,9 @@ async def _write(program: Program, model: CopyModel, dry_run: MethodCall | None 
         _check_refusal(program, model, call, since=(dry_run or call).began)
     else:
         _check_result(program, model, call, edits_of(program, call))
+        if not call.result.revisions:
+            reported = program.state_at(call, call.result.revision)
+            expect(call, model.is_done_in(reported, program.states_during(call)), True, NO_MIX)
     return call
 
 

@@ -19,7 +19,7 @@ from tests.sim.programs.copying import FOLDERS, NAMES, RARE_NAMES, check_only_sh
 from tests.sim.programs.log import State
 from tests.sim.programs.program import HAS_REASON, UPLOAD_S, MethodCall, Program, expect
 from tests.sim.programs.reviewing import ONLY_SHOWN, listed_edits, take_time
-from tests.sim.programs.undoing import Edits, check_counts, edits_of
+from tests.sim.programs.undoing import NO_MIX, Edits, check_counts, edits_of
 
 TRUE_MERGE = "a merge changes only its keys, and only if its conditions hold"
 
@@ -89,12 +89,15 @@ async def review_merge(program: Program) -> None:
 
 
 async def merge_against_each_other(program: Program) -> None:
-    """Race two merges, each of which changes a key that the other one expects to stay as it is."""
+    """Race two merges, each of which changes a key that the other one expects to stay as it is.
+
+    With conditions, one of them must fail. Without, they must take effect one after the other.
+    """
     state = program.log.state
     folder = program.random.choice(FOLDERS)
     keys = [folder + name for name in program.random.sample((*NAMES, *RARE_NAMES), 2)]
     present = {key: state[key].value if key in state else None for key in keys}
-    revisions = {key: _revision(key, state) for key in keys}
+    revisions = {key: _revision(key, state) for key in keys} if program.random.random() < 0.5 else {}
     rivals = [Merge(folder, present | {key: program.new_value()}, revisions) for key in keys]
     await race(program, *(partial(_write, program, rival) for rival in rivals))
 
@@ -126,6 +129,7 @@ async def _write(program: Program, drawn: Merge, dry_run: MethodCall | None = No
         edits = edits_of(program, call)
         _check_edits(drawn, call, edits, program.states_during(call))
         check_counts(call, edits, TRUE_MERGE)
+        _check_no_mix(drawn, call, program.state_at(call, call.result.revision))
     return call
 
 
@@ -140,6 +144,12 @@ def _check_edits(drawn: Merge, call: MethodCall, edits: Edits, states: Sequence[
         expect(call, (key in edits) in possible, True, TRUE_MERGE)
 
 
+def _check_no_mix(drawn: Merge, call: MethodCall, state: State) -> None:
+    """At the merge's revision, all its keys are as wanted, even those that needed no edit."""
+    values = {key: state[key].value if key in state else None for key in drawn.wanted}
+    expect(call, values, drawn.wanted, NO_MIX)
+
+
 def _check_entries(program: Program, drawn: Merge, call: MethodCall) -> None:
     """Check what a write has done by the end of the run, even if its program never learnt that."""
     reached = program.fleet.world.reached
@@ -147,6 +157,7 @@ def _check_entries(program: Program, drawn: Merge, call: MethodCall) -> None:
         _check_edits(drawn, call, entry.changes, program.log.model.states[call.began : entry.index])
         in_the_way = [key for key in (*drawn.revisions, *entry.changes) if drawn.is_in_the_way(key, entry.before)]
         expect(call, in_the_way, [], TRUE_MERGE)
+        _check_no_mix(drawn, call, entry.after)
         for key, value in entry.changes.items():
             if value is None:
                 reached.add("merges that delete")
