@@ -244,6 +244,7 @@ def test_status_remarks_on_a_failed_service_and_keeps_its_verdict(records: Recor
     remark = "Note: the service shop has an instance that has failed or is down. See: cloudctl rollout shop\n"
     assert after.status == before.status
     assert after.err.partition("Verdict")[2] == before.err.partition("Verdict")[2] + remark
+    assert f"See: cloudctl rollout shop --server {SERVER}\n" in cloudctl("status", "--server", SERVER).err
 
 
 def test_status_asks_for_no_services_without_a_leader(network: Network, cloudctl: Cloudctl) -> None:
