@@ -40,8 +40,9 @@ def test_the_shell_passes_each_argument_unchanged(tmp_path):
 @pytest.mark.thorough
 def test_the_shell_does_not_run_a_command_with_a_placeholder(tmp_path):
     done = paste(["a\nb", "--values"], tmp_path)
-    assert done.returncode != 0
-    assert b"[" not in done.stdout
+    assert done.stderr  # Wine's cmd.exe complains, too, but its exit status can be 0.
+    assert not done.stdout
+    assert not any(redirected.read_bytes() for redirected in tmp_path.iterdir())
 
 
 @pytest.mark.parametrize(
