@@ -13,6 +13,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.common.addresses import Address
+from minicloud.common.stopwatch import Stopwatch
 from minicloud.config import Settings, TlsSettings
 from minicloud.peer.proofs import secret_from_token
 from minicloud.service.credentials import CHECK_INTERVAL_S, DAY_S, RETRY_S, Credentials
@@ -29,7 +30,7 @@ class WatchedCredentials:
         self.clock, self.redacted, self.changes = Clock(), [], []
         own = Settings("node1", Address("127.0.0.1", 9001), **settings)
         self.credentials = Credentials(own, self.clock, self.redacted, lambda: now.timestamp() + self.clock.seconds())
-        self.credentials.start(lambda: self.changes.append(self.clock.seconds()))
+        self.credentials.start(lambda: self.changes.append(self.clock.seconds()), Stopwatch(self.clock.seconds))
 
     def wait(self, step_s: float = CHECK_INTERVAL_S, steps: int = 3) -> list[str]:
         """Let time pass, and return what is logged."""

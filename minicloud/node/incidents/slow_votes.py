@@ -12,7 +12,7 @@ from twisted.logger import Logger
 
 from minicloud.common.throttle import Throttle
 
-_log = Logger()
+_log = Logger(namespace="minicloud.node.slow_votes")  # Users' log filters know this name.
 
 
 class SlowVoteWarning:
