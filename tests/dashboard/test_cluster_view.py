@@ -14,6 +14,7 @@ from minicloud.verdict import GUIDES
 from tests.dashboard.browser import GONE, Browser, Page
 from tests.dashboard.cluster_page import LIVE, STALE
 from tests.dashboard.fake_nodes import STATIC, FakeNodes
+from tests.support.leader_changes import stalled
 
 DASH = "\u2013"
 
@@ -334,6 +335,20 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
     link = await page.evaluate("document.querySelector('#banner-next a').href")
     assert link == f"http://{nodes.address('node1')}/{GUIDES['store_full']}"
     assert await page.evaluate("document.getElementById('banner').dataset.level") == "warn"
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_banner_explains_elections_in_the_colour_of_a_warning(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_live(browser, nodes)
+    assert await page.text("banner-change") == ""
+    change_status(nodes, "node1", leader_changes=[stalled("disk", term=term, new_leader="<b>") for term in range(3)])
+    await page.until_text("banner-title", "Healthy, with warnings")
+    sentence = "The leader changed 4m ago, from node1 to <b>: node1 waited 3.0 s for its disk."
+    assert await page.text("banner-change") == sentence
+    assert await page.evaluate("document.querySelector('[role=status] #banner-change') === null")
+    assert (await page.text("banner-next")).startswith("Next: Move the data_dir of node1")
+    levels = await page.evaluate("['banner', 'verdict'].map((id) => document.getElementById(id).dataset.level)")
+    assert levels == ["warn", "warn"]
 
 
 @pytest_twisted.ensureDeferred
