@@ -349,6 +349,7 @@ async def test_the_banner_explains_elections_in_the_colour_of_a_warning(browser:
     assert (await page.text("banner-next")).startswith("Next: Move the data_dir of node1")
     levels = await page.evaluate("['banner', 'verdict'].map((id) => document.getElementById(id).dataset.level)")
     assert levels == ["warn", "warn"]
+    assert await page.text("verdict-title") == "Warnings"
 
 
 @pytest_twisted.ensureDeferred
