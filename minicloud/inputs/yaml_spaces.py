@@ -10,7 +10,7 @@ import re
 
 import yaml
 
-from minicloud.inputs.text import UNUSUAL_SPACE, unusual_space_error
+from minicloud.inputs.text import UNUSUAL_SPACE, BadInput, unusual_space_error
 
 _IN_NAME = re.compile(rf"(?:\A-?|:){UNUSUAL_SPACE}|{UNUSUAL_SPACE}\Z")
 
@@ -19,6 +19,11 @@ _LIKE_STRUCTURE = re.compile(rf"(?:-|(?:[^\s:]++ )*+\S+?:){UNUSUAL_SPACE}|{UNUSU
 
 _INDENTATION = re.compile(r"^ *+[\xa0\u2007\u202f]", re.MULTILINE)
 """Matches only no-break spaces, because a paragraph of Japanese begins with a wide space."""
+
+_ITEM_WITH_TEXT = re.compile(rf" *+- [^:\n]++:{UNUSUAL_SPACE}\S.*")
+"""Matches a list item such as ``- Note: text``, with the space of French typography. A web page
+replaces either all spaces, including the one after the dash, or only repeated spaces.
+"""
 
 _SPACES_AND_DASHES = re.compile(r"[ -]*+")
 
@@ -38,10 +43,14 @@ def check_value(text: str, node: yaml.Node) -> None:
     begins_line = _SPACES_AND_DASHES.fullmatch(text, line_start, start.index) is not None
     if found := _INDENTATION.search(text, line_start if begins_line else start.index, node.end_mark.index):
         raise unusual_space_error(found[0][-1], text.count("\n", 0, found.end()) + 1)
+    if begins_line and _ITEM_WITH_TEXT.fullmatch(text, line_start, node.end_mark.index):
+        return
     # A node begins at its anchor or tag, which may be one line above its text.
     is_below_mark = text.startswith(("&", "!"), start.index) and node.end_mark.line > start.line
     if (begins_line or is_below_mark) and (found := _LIKE_STRUCTURE.match(node.value)):
-        raise unusual_space_error(found[0][-1], start.line + (2 if is_below_mark else 1))
+        line = start.line + (2 if is_below_mark else 1)
+        reason = unusual_space_error(found[0][-1], line).reason
+        raise BadInput(f"{reason}. If it belongs to a value, put the value in quotes", line)
 
 
 def _is_suspect(node: yaml.Node) -> bool:
