@@ -14,7 +14,7 @@ import msgspec
 from attrs import frozen
 
 from minicloud.common.durations import format_ttl
-from minicloud.common.limits import MAX_PAGE_ITEMS
+from minicloud.common.limits import MAX_HOLDER_BYTES, MAX_PAGE_ITEMS
 from minicloud.http.messages import Result, json_line
 from minicloud.kv.owners import Owners
 from minicloud.kv.ranges import KeyRange
@@ -28,9 +28,6 @@ from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
-
-MAX_HOLDER_BYTES = 256
-"""How many bytes of a lock's value are shown. The value usually names a machine and a process."""
 
 MAX_SHOWN_WAITERS = 20
 """How many waiters of each lock are shown, so that a page stays small."""

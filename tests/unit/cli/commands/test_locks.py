@@ -6,6 +6,7 @@ import pytest
 
 from minicloud.client import LockInfo
 from minicloud.client.api import keys
+from minicloud.common.limits import MAX_HOLDER_BYTES
 from tests.support.scripted_servers import document
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
@@ -79,6 +80,13 @@ def test_holders_are_masked_like_values(cloudctl, network, terminal, form):
     cloudctl("locks", "-o", form, "--show-secrets", on=terminal)
     assert "hunter2" in terminal.getvalue()
     assert "\x1b[2J" not in terminal.getvalue()
+
+
+def test_a_password_is_masked_although_the_node_has_cut_its_url(cloudctl, world):
+    shown = " postgres://ann:hunt".rjust(MAX_HOLDER_BYTES, "x")
+    hold(world, "migration", f"{shown}er2@db1".encode())
+    assert rows(cloudctl("locks"))[0]["holder"] == shown
+    assert rows(cloudctl("locks", "--hide-secrets"))[0]["holder"] == shown.replace("hunt", "****")
 
 
 def test_a_limited_token_is_told_which_prefix_it_may_list(cloudctl, network, monkeypatch, tmp_path):
