@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 from attrs import define, field, frozen
@@ -20,7 +20,7 @@ from minicloud.common.status import LeaderChangeDocument
 from minicloud.node.conditions import Conditions, NodeCondition
 from minicloud.node.contact import LeaderContact
 from minicloud.node.incidents.stalls import Stall, Stalls
-from minicloud.node.settings import NodeSettings
+from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.raft.core import Raft
 from minicloud.raft.messages import Message, TimeoutNow, VoteRequest
 from minicloud.raft.state import Leadership, Transfer
@@ -139,15 +139,18 @@ class LeaderChanges:
     def _record_loss(self, term: _Term, message: Message | None) -> None:
         now_s = self._now()
         contact_s = max(self._contact.contact_s, term.known_since_s)
+        lost_voters = self._lost_voters(term)
+        # A leader may keep its majority after a stall, and be deposed later by a voter that it lost then.
+        trouble_s = min(contact_s, now_s - self._longest_silence_s(term, lost_voters))
         # Messages that have waited in a socket during a stall count as a contact. So look further back.
-        since_s = contact_s - self._timeout_ms / 1000
+        since_s = trouble_s - self._timeout_ms / 1000
         stall = self._stalls.longest_since(since_s)
         document = LeaderChangeDocument(
             old_term=term.number,
             old_leader=term.leader,
             saw=self._seen(term, message),
             silent_ms=round((now_s - contact_s) * 1000),
-            lost_voters=self._lost_voters(term),
+            lost_voters=lost_voters,
             stall_ms=0 if stall is None else stall.length_ms,
             stall_kind=self._kind_if_long(stall),
             was_absent=self._conditions.is_halted or self._absent_s >= since_s,
@@ -200,6 +203,13 @@ class LeaderChanges:
             elif self._is_silent_since(contact_tick):
                 lost[peer] = "silence"
         return lost
+
+    def _longest_silence_s(self, term: _Term, peers: Collection[str]) -> float:
+        """Return for how long this leader has run without a response from one of these peers."""
+        if term.lead is None or not peers:
+            return 0.0
+        contact_tick = min(term.lead.progress[peer].last_contact_tick for peer in peers)
+        return (self._raft.tick_count - contact_tick) * TICK_S
 
     def _kind_if_long(self, stall: Stall | None) -> str | None:
         """See LeaderChangeDocument.stall_kind. A stall can begin just before a heartbeat is due."""

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from minicloud.node.incidents.leader_changes import MAX_CHANGES
+from minicloud.raft.messages import PreVoteReply
 from minicloud.verdict import judge, last_change
 from tests.sim.causes import CAUSE_OF_FAULT, causes_named_during, changes_in, observed, status_of
 from tests.sim.kept import FOLDER, load
@@ -70,6 +71,22 @@ def test_frozen_followers_are_no_fault_of_the_network(world, log_lines):
     freeze(world, "n2", "n3")
     assert last(world) in [("n1", "paused", "n2"), ("n1", "paused", "n3")]
     assert count(r"this node no longer leads: no majority .* lost contact with n2, n3", log_lines) == 1
+
+
+def test_a_pause_is_still_the_cause_if_another_pause_delays_the_election(world):
+    traffic = Traffic(world)
+    traffic.only_candidate("n2")
+    pre_votes = traffic.hold(PreVoteReply, source="n3")
+    world.process("n1").stop_acting()
+    world.run(2.0)
+    world.process("n2").stop_acting()
+    traffic.deliver(pre_votes.held[-1])  # waits in n2's socket
+    traffic.release()
+    world.process("n1").act_again()
+    world.run(0.4)  # n1 leads on with n3, for more than an election timeout
+    world.process("n2").act_again()
+    world.run(2.0)
+    assert last(world) == ("n1", "paused", "n1")
 
 
 def test_a_follower_that_was_cut_off_long_before_is_not_the_cause(world):
