@@ -357,8 +357,8 @@ def test_a_question_names_its_cluster(shell: Surroundings, monkeypatch: pytest.M
 
 
 def test_no_command_asks_by_itself() -> None:
-    """A question about a change must name the cluster. Opening the editor again changes nothing."""
-    question = re.compile(r'click\.(confirm|prompt)(?!\("Edit again\?")')
+    """A question about a change must name the cluster. Opening the editor, or waiting for it, changes nothing."""
+    question = re.compile(r'click\.(confirm|prompt)(?!\("Edit again\?"|\(save_reminder,)')
     sources = Path(cli.__file__).parent.rglob("*.py")
     asking = {file.name for file in sources if question.search(file.read_text(encoding="utf-8"))}
     assert asking == {"invocation.py"}

@@ -10,6 +10,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
 from minicloud.cli.provisioning import authority
+from minicloud.common.stopwatch import Stopwatch
 from minicloud.config import Settings, load_settings
 from minicloud.service.credentials import Credentials
 
@@ -28,7 +29,7 @@ def started(folder: Path) -> Settings:
     """Return a node's settings, after it has loaded its files without a warning."""
     settings = load_settings(folder / "node.yaml", {})
     with capturedLogs() as events:
-        Credentials(settings, Clock(), []).start(lambda: None)
+        Credentials(settings, Clock(), []).start(lambda: None, Stopwatch(lambda: 0.0))
     assert events == []
     return settings
 
