@@ -72,7 +72,7 @@ async def test_the_page_stops_following_while_its_node_has_lost_the_leader(brows
     for callback in node.on_leader_lost:
         callback()
     await keys.page.until(f"!({FOLLOWING})")
-    reads = count_requests("/kv")
+    reads = keys.requests()
     watches = count_requests("/watch")
     for _ in range(400):
         if count_requests("/watch") >= watches + 2:
@@ -80,7 +80,7 @@ async def test_the_page_stops_following_while_its_node_has_lost_the_leader(brows
         await deferLater(reactor, 0.05)
         assert not await keys.page.evaluate(FOLLOWING)
     assert count_requests("/watch") >= watches + 2
-    assert count_requests("/kv") == reads, "a stream that soon ends causes no reload"
+    assert keys.requests() == reads, "a stream that soon ends causes no reload"
     nodes.put("a", b"two")
     del node.begin_read
     node.has_lost_leader = False
