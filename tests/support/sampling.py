@@ -16,6 +16,9 @@ from collections.abc import Collection, Iterator
 
 import pytest
 
+MOST_TURNS = 10
+"""This many consecutive samples run all cases. If ``keep`` is too low for that, some samples have more."""
+
 
 def outside_sample(items: list[pytest.Item], sample: int) -> Iterator[pytest.Item]:
     """Yield the cases that this sample leaves out."""
@@ -42,6 +45,6 @@ def _left_out(
         if values.pop(parameter) not in always:
             rows[repr(values)].append(case)
     for turn, row in enumerate(rows.values(), start=sample):
-        step = math.ceil(len(row) / keep)
+        step = min(math.ceil(len(row) / keep), MOST_TURNS)
         chosen = row[turn % step :: step]
         yield from (case for case in row if case not in chosen)
