@@ -4,8 +4,9 @@ A test that repeats one check over many values of a parameter can be marked like
 
     @pytest.mark.sampled("release", keep=1, always=("0.1", "0.9"))
 
-It then runs with the values in ``always``, and with ``keep`` of the others. The number chooses
-those, and consecutive numbers take turns through all of them. A test without the mark always runs.
+It then runs with the values in ``always``, and with ``keep`` of the others, or more (see
+``MOST_TURNS``). The number chooses those, and consecutive numbers take turns through all of them.
+A test without the mark always runs.
 """
 
 from __future__ import annotations
