@@ -4,9 +4,11 @@ import itertools
 
 import pytest
 from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
 
 from minicloud.http.limits import FEED_BYTES, TURN_BUDGET_S
 from minicloud.http.messages import LazyResponse, Response
+from minicloud.http.turns import TurnBudget
 from tests.support.memory_http import encode_request
 
 BUILDING_S = 0.4 * TURN_BUDGET_S
@@ -49,6 +51,23 @@ def test_requests_beyond_the_budget_wait_for_the_next_turn(busy):
     for _ in range(10):
         busy.turn()
     assert (count(first), count(second)) == (10, 1)
+
+
+@pytest.mark.parametrize("order", [("quick", "costly", "quick"), ("step", "quick", "costly")])
+def test_the_longest_wait_is_that_of_the_oldest_work_in_either_queue(order):
+    clock = Clock()
+    turns = TurnBudget(clock)
+    queue = {
+        "quick": lambda: turns.do_next_turn(list),
+        "costly": lambda: turns.do_costly(list),
+        "step": turns.later_turn,
+    }
+    for kind in order:
+        queue[kind]()
+        clock.rightNow += 1
+    assert turns.longest_wait_s() == 3
+    clock.advance(0)
+    assert turns.longest_wait_s() == 0
 
 
 def test_a_client_gets_one_slow_response_in_each_turn(busy):
