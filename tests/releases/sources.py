@@ -23,6 +23,7 @@ RELEASES = {
     "0.11": "09bc9e71",
     "0.12": "34d20387",
     "0.13": "aeb9dc5d",
+    "0.14": "6a67c76a",
 }
 """The commit of each release."""
 

@@ -42,6 +42,7 @@ RULES = {
     "0.11": RECORDED_RULES,
     "0.12": RECORDED_RULES,
     "0.13": RECORDED_RULES,
+    "0.14": RECORDED_RULES,
 }
 """How many versions each prefix keeps, in the recordings that have a full backup."""
 
