@@ -231,6 +231,20 @@ def test_an_older_cluster_keeps_its_readers_until_it_is_closed(tmp_path: Path) -
         assert pods.statuses_without_token("first") == {401}
 
 
+def test_the_upgrade_moves_a_variable_into_the_secret_before_the_manifest_is_applied() -> None:
+    """Kubernetes would merge the operator's ``value`` with the manifest's ``valueFrom``, and refuse both."""
+    (variable,) = [each for each in CONTAINER["env"] if each["name"] == "MINICLOUD_AUTH_READS"]
+    source = variable["valueFrom"]["secretKeyRef"]
+    prefix = variable["name"].removesuffix(source["key"].upper())
+    steps = [
+        f"kubectl patch secret {source['name']} ",
+        f"kubectl set env statefulset/minicloud --from=secret/{source['name']} --keys={source['key']} --prefix={prefix}`",
+        "Apply that manifest",
+    ]
+    places = [document.prose("docs/upgrading.md").index(step) for step in steps]
+    assert places == sorted(places)
+
+
 KUBECTL = """
 sleep() { echo waited >> calls; }
 kubectl() {
