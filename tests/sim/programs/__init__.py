@@ -1,5 +1,8 @@
 """Programs that use the real clients, over the real HTTP server, routes and forwarding. Promises are checked where a program sees them.
 
+The model knows only one cluster. So if a run has a split brain, and the second cluster answers a
+program, most later results of that run are not compared.
+
 ==================  ==========================================================================================
 ``plan``            draws the programs and faults of a seed
 ``fleet``           starts the programs of a run, and ends them
