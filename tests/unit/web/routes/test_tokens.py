@@ -207,6 +207,8 @@ def test_without_a_leader_a_known_token_reads_stale_and_an_unknown_one_is_not_ju
     world.lose_leader()
     assert world.ask("GET", "/kv?stale", app, node="follower").code == 200
     assert world.begin("GET", "/kv?stale", {"Authorization": "Bearer mc_0"}, node="follower").problem == "not_caught_up"
+    rights = world.begin("GET", "/rights", {"Authorization": "Bearer mc_0"}, node="follower")
+    assert b"cannot check the token" in rights.body
     assert world.ask("GET", "/kv?stale", {"Authorization": "Bearer other"}, node="follower").code == 401
 
 
