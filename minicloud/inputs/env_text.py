@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from minicloud.inputs.text import WINDOWS_PATH, BadInput
+from minicloud.inputs.text import WINDOWS_PATH, BadInput, has_stray_space
 
 _SKIPPED = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
 """Matches the white space and the comments between two assignments."""
@@ -47,6 +47,8 @@ class Assignment(NamedTuple):
     line: int
     name: str
     value: str
+    has_stray_space: bool = False
+    """Whether a no-break space has probably become a part of the value by accident."""
 
 
 def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[Assignment]:
@@ -76,7 +78,7 @@ def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[Assignment]
             meant = re.sub(r"\\([\\'])", r"\1", value["single"])
         else:
             meant = value["single"]
-        yield Assignment(line, name[1], meant)
+        yield Assignment(line, name[1], meant, has_stray_space=value.re is _UNQUOTED and has_stray_space(meant))
         position = value.end()
         line += value[0].count("\n")
 

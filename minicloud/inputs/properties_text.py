@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from minicloud.inputs.env_text import Assignment
-from minicloud.inputs.text import UNUSUAL_SPACE, BadInput, unusual_space_error
+from minicloud.inputs.text import NO_BREAK_SPACE, UNUSUAL_SPACE, BadInput, has_stray_space, unusual_space_error
 from minicloud.inputs.value_counts import PROPERTY
 
 MAX_VALUE_LINES = 500
@@ -76,4 +76,6 @@ def _parse(source: str, line: int) -> Assignment:
         raise BadInput("expected NAME=value, found <, as in XML or a saved error page", line)
     if _SURROGATE.search(name + value):
         raise BadInput("a \\u escape is a lone surrogate, which is only half of a character", line)
-    return Assignment(line, name, value)
+    # A space that is written as an escape, such as \u00a0, is no accident.
+    is_stray = has_stray_space(value) and re.search(NO_BREAK_SPACE, source) is not None
+    return Assignment(line, name, value, has_stray_space=is_stray)

@@ -10,14 +10,14 @@ import re
 
 import yaml
 
-from minicloud.inputs.text import UNUSUAL_SPACE, BadInput, unusual_space_error
+from minicloud.inputs.text import NO_BREAK_SPACE, UNUSUAL_SPACE, BadInput, unusual_space_error
 
 _IN_NAME = re.compile(rf"(?:\A-?|:){UNUSUAL_SPACE}|{UNUSUAL_SPACE}\Z")
 
 _LIKE_STRUCTURE = re.compile(rf"(?:-|(?:[^\s:]++ )*+\S+?:){UNUSUAL_SPACE}|{UNUSUAL_SPACE}(?=\s*+(?:-|\S+:)\s)")
 """Matches the beginning of a value that looks like ``- item`` or ``name: value``."""
 
-_INDENTATION = re.compile(r"^ *+[\xa0\u2007\u202f]", re.MULTILINE)
+_INDENTATION = re.compile(rf"^ *+{NO_BREAK_SPACE}", re.MULTILINE)
 """Matches only no-break spaces, because a paragraph of Japanese begins with a wide space."""
 
 _ITEM_WITH_TEXT = re.compile(rf" *+- [^:\n]++:{UNUSUAL_SPACE}\S.*")
