@@ -426,3 +426,19 @@ def test_a_real_editor_writes_only_if_it_succeeds(cloudctl, shop, drafts, monkey
     monkeypatch.setenv("VISUAL", f'"{sys.executable}" "{script}" 0')
     assert json.loads(cloudctl("edit", "shop/", "--yes", "-o", "json").out)["written"] == 1
     assert stored(cloudctl) == SHOP | {"db/host": "db-new"}
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("key", ["shop/", "shop/db/host"])
+def test_a_note_that_cannot_be_quoted_is_left_out_of_the_command_that_continues(cloudctl, shop, editor, key):
+    editor([("db-old", "db-new"), lambda: shop.put("shop/db/host", b"theirs")])
+    done = cloudctl("edit", key, "--yes", "-m", "two\nlines")
+    assert "Your note cannot be quoted" in done.err
+    assert "-m" not in suggested(done)
+    assert cloudctl(*suggested(done), *(["--yes"] if key == "shop/" else [])).status == 0
+    assert shop.value("shop/db/host") == b"db-new"
+
+
+def test_a_pasted_no_break_space_gets_a_warning(cloudctl, shop, editor):
+    editor([("db-old", "db-new\xa0")])
+    assert "Warning: The value of 'db/host' has a no-break space" in cloudctl("edit", "shop/", "--yes").err

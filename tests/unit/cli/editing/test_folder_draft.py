@@ -6,6 +6,7 @@ from codecs import BOM_UTF8
 
 import click
 import pytest
+import yaml
 from attrs import evolve
 
 from minicloud.cli.editing import folder_draft
@@ -233,3 +234,11 @@ def test_an_emptied_heading_is_not_compared_with_every_name():
     changes = draft.changes(draft.text.replace(b"  beta: x\n", b""))
     assert (changes.values, len(changes.deleted)) == ({}, 50)
     assert len(comparisons) <= 50
+
+
+@pytest.mark.parametrize("style", [None, "'", '"'])
+@pytest.mark.parametrize("value", ["BEGIN\nAAAA\nEND\n", '{"a": 1, "b": 2} ' * 9, "many words " * 20 + "end"])
+def test_a_tool_may_wrap_a_value_that_it_does_not_change(value, style):
+    draft = draft_of({"port": b"1", "other": value.encode()})
+    saved = yaml.safe_dump({"port": "2", "other": value}, default_style=style).encode()
+    assert draft.changes(saved) == Changes({"port": b"2"})
