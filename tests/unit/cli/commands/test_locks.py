@@ -7,7 +7,7 @@ import pytest
 from minicloud.client import LockInfo
 from minicloud.client.api import keys
 from minicloud.common.limits import MAX_HOLDER_BYTES
-from tests.support.scripted_servers import document
+from tests.support.scripted_servers import document, problem
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
 
@@ -98,3 +98,27 @@ def test_a_limited_token_is_told_which_prefix_it_may_list(cloudctl, network, mon
     assert (refused.status, refused.out) == (1, b"")
     assert "one of them: shop/" in refused.err
     assert [row["lock"] for row in rows(cloudctl("locks", "shop/", "--token-file", token))] == ["shop/nightly"]
+
+
+def test_only_the_table_names_the_session_of_an_empty_holder(cloudctl, network, monkeypatch, tmp_path):
+    world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    shop = {"Authorization": f"Bearer {cloudctl('token', 'create', 'shop').out.decode().strip()}"}
+    for key, name, value in (("a", "billing", b""), ("b", "", b""), ("c", "mail", b"web2")):
+        created = world.ask("PUT", "/v1/session/create", shop, json.dumps({"Name": name}).encode())
+        world.ask("PUT", f"/v1/kv/{key}?acquire={json.loads(created.body)['ID']}", shop, value)
+
+    def holders_in_table(*options):
+        heading, *lines = cloudctl("locks", "-o", "table", *options).out.decode().splitlines()
+        return [line[heading.index("holder") : heading.index("waiting")].strip() for line in lines]
+
+    assert holders_in_table() == ["billing", "shop", "web2"]
+    assert holders_in_table("--token-file", token_file(cloudctl, tmp_path, "other")) == ["", "", "web2"]
+    assert [row["holder"] for row in rows(cloudctl("locks"))] == ["", "", "web2"]
+    assert b"billing" not in cloudctl("locks", "-o", "json").out
+
+
+def test_the_table_is_shown_although_the_sessions_cannot_be_read(cloudctl, network):
+    locks = [{"key": "nightly", "holder": "", "waiter_count": 0, "lease": 7}]
+    network.serve(SERVER, document({"locks": locks}), problem(403, "forbidden"))
+    done = cloudctl("locks", "-o", "table")
+    assert (done.status, b"nightly" in done.out) == (0, True)
