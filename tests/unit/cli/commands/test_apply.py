@@ -232,3 +232,31 @@ def test_a_token_needs_to_write_only_the_key_that_a_variable_means(cloudctl, net
     # This token cannot see whether other keys give the variable, too.
     assert merge(cloudctl, monkeypatch, "DB_HOST=db3", "--token-file", narrow).status == 1
     assert stored(cloudctl, "shop/") == {"db/host": "db2", "mail/host": "old"}
+
+
+def test_a_kept_name_means_its_key_only_if_nothing_else_fits(cloudctl, world, monkeypatch):
+    fill_shop(world, "Db/Host", "Db:Port", "Own/Key", "Own__Key", "low/case", "Two/Keys", "Two:Keys", "Log/Level")
+    fill_shop(world, "A/B", "a__b")
+    world.put("shop/Short/Lived?ttl=1h", b"old")
+    before = stored(cloudctl, "shop/")
+    literal = ["Own__Key", "LOW__CASE", "Two__Keys", "Log__Level", "Short__Lived"]
+    keys = {name: name for name in literal}
+    keys |= {"Db__Host": "Db/Host", "Db__Port": "Db:Port", "LOG_LEVEL": "Log/Level", "A__B": "a__b"}
+    assert merge(cloudctl, monkeypatch, "".join(f"{name}={name}\n" for name in keys)).status == 0
+    assert stored(cloudctl, "shop/") == before | {key: name for name, key in keys.items()}
+
+
+def test_a_merge_warns_of_a_new_key_that_is_an_item_of_a_list(cloudctl, world, monkeypatch):
+    for name, value in {"hosts": b'["a"]', "S3/Rules": b'[{"Path": "/"}]', "ip": b"[::1]", "ports": b"[1]"}.items():
+        world.put(f"shop/{name}", value)
+    text = "HOSTS_0=b\nS3__Rules__0__Path=/b\nIP_0=b\nPORTS=[]\nPORTS_0=2\n"
+    hosts, rules = (line for line in merge(cloudctl, monkeypatch, text).err.splitlines() if "Warning" in line)
+    assert "'shop/HOSTS_0' changes no item of the list 'shop/hosts'" in hosts
+    assert "'shop/S3__Rules__0__Path' changes no item of the list 'shop/S3/Rules'" in rules
+    assert world.value("shop/HOSTS_0") == b"b"
+    assert "Warning" not in merge(cloudctl, monkeypatch, "HOSTS_0=c").err
+
+
+def test_apply_warns_only_of_the_values_that_it_takes(cloudctl, world, monkeypatch):
+    messages = merge(cloudctl, monkeypatch, "a/x: [True]\nb/x: [True]", "--only", "a/").err
+    assert "Warning: In the list of 'a/x', a capitalized" in messages
