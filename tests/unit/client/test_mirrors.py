@@ -267,10 +267,10 @@ def test_after_a_new_listing_it_has_the_revision_of_the_listing_and_only_a_diffe
     assert (settings.snapshot().revision, waiting.result) == (30, True)
 
 
-def sync_at_revision(network, node, settings, revision):
+def sync_at_revision(network, node, settings, revision, timeout_s=3):
     """Begin a ``sync`` whose read returns this revision."""
     node.network.serve(A, document({"items": [], "revision": revision, "next_cursor": None}), always=node.respond)
-    return network.start(settings.sync(3))
+    return network.start(settings.sync(timeout_s))
 
 
 def test_sync_waits_for_the_whole_revision_and_then_says_why_it_gives_up(network, node, settings):
@@ -278,6 +278,30 @@ def test_sync_waits_for_the_whole_revision_and_then_says_why_it_gives_up(network
     node.send(put("host", 5, "5.1", ends_revision=False))
     with pytest.raises(Unavailable, match="the mirror of 'app/' has not caught up"):
         network.result(syncing, within_s=3.1)
+
+
+@pytest.mark.parametrize("cluster", ["first", "second"], ids=["in its first event", "in a listing"])
+def test_sync_leaves_a_silent_connection_and_waits_twice_as_long_for_the_next(network, node, settings, cluster):
+    def seconds_until_next_connection():
+        node.send(b"event: put\ndata: ")
+        silent = node.request
+        began_s = network.clock.seconds()
+        while node.request is silent:
+            network.advance(0.1)
+        return int(network.clock.seconds() - began_s)
+
+    node.cluster = cluster
+    syncing = sync_at_revision(network, node, settings, 5, timeout_s=30)
+    pass_time(network, 0.2)
+    assert [seconds_until_next_connection() for _ in range(2)] == [2, 4]
+    node.send(put("host", 5, "5"), synced(5), heartbeat(5))
+    network.result(syncing)
+
+    syncing = sync_at_revision(network, node, settings, 6, timeout_s=30)
+    pass_time(network, 0.2)
+    assert seconds_until_next_connection() == 2
+    node.send(heartbeat(6))
+    network.result(syncing)
 
 
 def test_sync_does_not_take_the_lower_revision_of_another_cluster_for_an_old_one(network, node, settings):
