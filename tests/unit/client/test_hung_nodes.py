@@ -209,7 +209,7 @@ def test_refused_connections_do_not_lengthen_the_wait_for_a_hung_node(network: N
 
 def test_an_unknown_outcome_names_the_refusal_of_the_retry(network: Network) -> None:
     network.serve(A, silence)
-    network.serve(B, problem(507, "store_full", "The store has no room"))
+    network.serve(B, always=problem(507, "store_full", "The store has no room"))
     with pytest.raises(OutcomeUnknown, match=f"{A}: no response .* retry was refused: The store has no room"):
         network.result(network.client(A, B).put("k", b"v"))
 

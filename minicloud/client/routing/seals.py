@@ -1,0 +1,39 @@
+"""Decides when a client must make a refusal final, and builds the request that does it.
+
+A leader refuses some writes before it proposes anything, such as a move whose target exists. The
+store then does not remember the Idempotency-Key. If an earlier attempt is still on its way, and
+somebody deletes the target, that attempt would succeed after we have reported the refusal.
+
+So the client sends a *seal*: an empty transaction with the same Idempotency-Key. Whichever of the
+two reaches the store first uses the key up, and the store rejects the other. The leader cannot do
+this by itself: it cannot tell that a request is a retry, so every refusal would cost a revision.
+
+A lock has no Idempotency-Key, and withdraws its ticket instead; see ``minicloud.client.locks``.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from minicloud.client.errors import ProblemDetails
+from minicloud.client.requests import JSON_HEADERS, ClientRequest, write_request
+
+
+def may_be_forgotten(request: ClientRequest, refusal: ProblemDetails) -> bool:
+    """Return whether a refusal's reason can go away, and the store may not remember the refusal."""
+    if not request.has_idempotency_key:
+        return False
+    if refusal.code == "too_many":  # On other routes, the store itself checks the limit.
+        return request.target.startswith(("/apply", "/copy", "/undo", "/leases"))
+    return refusal.code in ("conflict", "key_not_found", "not_kept", "store_full")
+
+
+def can_seal(request: ClientRequest) -> bool:
+    """Return whether a seal proves that the request writes nothing. It blocks only one step."""
+    return not (request.overwrites or request.has_steps)
+
+
+def seal_request(refused: ClientRequest) -> ClientRequest:
+    """Return the seal for a write. It needs the same token, to which the Idempotency-Key belongs."""
+    empty = write_request("POST", "/txn", JSON_HEADERS, b"{}")
+    return evolve(empty, idempotency_key=refused.idempotency_key, token=refused.token)
