@@ -8,7 +8,8 @@
 - ``process`` handles signals and moves the process to the background.
 - ``open_files`` and ``memory_limit`` find the limits of the process.
 - ``resources`` measures the use of memory and disk space, and ``reactor_lag`` measures stalls.
+- ``disk_time`` measures how long the node waits for files.
 - ``event_loop`` makes each iteration of the reactor cheaper.
-- ``logs`` formats the log, and ``log_sinks`` rotates its file.
+- ``logs`` formats the log, and ``log_sinks`` rotates and times its file.
 - ``health`` is the health check for containers.
 """

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from twisted.python.logfile import LogFile
 
+from minicloud.common.background_writer import TextSink
+from minicloud.common.stopwatch import Stopwatch
+
 
 class PatientLogFile(LogFile):
     """A log file that stays usable if it cannot be rotated.
@@ -19,3 +22,12 @@ class PatientLogFile(LogFile):
             # Twisted closes the file before it renames it.
             self.reopen()  # type: ignore[no-untyped-call]
             self.size = 0
+
+
+class TimedLogFile:
+    """Counts the writes to a log file as time on the disk (implements TextSink)."""
+
+    def __init__(self, file: TextSink, disk_time: Stopwatch) -> None:
+        self.encoding: str | None = getattr(file, "encoding", None)
+        self.write = disk_time.timed(file.write)
+        self.flush = disk_time.timed(file.flush)

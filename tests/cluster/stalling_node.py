@@ -1,6 +1,6 @@
 """Runs ``twistd`` with a node that stalls once, if a file ``stall-PID`` says how.
 
-The node spins, sleeps or stops until the test deletes that file.
+The node spins, sleeps or stops until the test deletes that file. Or it reports a queue until then.
 """
 
 import os
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from twisted.scripts.twistd import run
 
+from minicloud.http.turns import TurnBudget
 from minicloud.storage import real_files
 from minicloud.storage.storage import Storage
 
@@ -42,7 +43,12 @@ def append(*arguments):
     return real_append(*arguments)
 
 
+def longest_wait_s(_turns):
+    return 0.02 if order() == "queue" else 0.0
+
+
 if __name__ == "__main__":
     real_files._sync_descriptor = sync
     Storage.append = append
+    TurnBudget.longest_wait_s = longest_wait_s
     run()

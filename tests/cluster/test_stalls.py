@@ -1,4 +1,4 @@
-"""Real nodes tell a slow disk from a pause, and from their own work."""
+"""Real nodes tell a slow disk from a pause, and from their own work. They also report a queue."""
 
 import json
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import NAMES, nodes_in
+from tests.support.cluster import NAMES, nodes_in, wait_for
 from tests.support.verdicts import status
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGSTOP")
@@ -68,3 +68,19 @@ def test_a_spinning_leader_is_busy_if_it_had_the_processor(cluster):
     cause = json.loads(status(cluster.up, "-o", "json").stdout)["last_leader_change"]["cause"]
     lowest, highest = {"busy": (0.6, 1.1), "unknown": (0.25, 0.75), "paused": (0.0, 0.4)}[cause]
     assert lowest < share < highest
+
+
+def test_a_lasting_queue_is_reported_and_fails_no_check(cluster):
+    node = cluster.members["node1"]
+    order = cluster.folder / f"stall-{node.running.pid}"
+    order.write_text("queue", encoding="ascii")
+    wait_for(lambda: (node.status()["pace"] or {}).get("queue_ms") == 20, "the queue has lasted", interval_s=0.5)
+    checked = status(cluster.up, "--check")
+    order.unlink()
+    assert "Also: Overloaded. Requests queue up on node1, " in checked.stderr
+    assert checked.returncode == 0
+
+
+def test_a_node_reports_its_timeouts(cluster):
+    reported = cluster.members["node1"].status()
+    assert (reported["heartbeat_ms"], reported["election_timeout_ms"]) == (100, [2000, 3000])

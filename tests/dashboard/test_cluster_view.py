@@ -353,6 +353,16 @@ async def test_the_banner_explains_elections_in_the_colour_of_a_warning(browser:
 
 
 @pytest_twisted.ensureDeferred
+async def test_the_banner_says_why_the_cluster_is_slow(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_live(browser, nodes)
+    change_status(nodes, "node2", pace={"queue_ms": 40, "busy_percent": 96, "commit_ms": 0})
+    await page.until_text("banner-also", "Also: Overloaded. Requests queue up on node2, which uses 96 % of a core.")
+    assert (
+        await page.text("banner-next") == f"Next: Run 'cloudctl top' to see who sends them. See {GUIDES['overloaded']}"
+    )
+
+
+@pytest_twisted.ensureDeferred
 async def test_the_banner_tells_the_problems_of_the_serving_node_apart(browser: Browser, nodes: FakeNodes) -> None:
     change_status(nodes, "node1", other_clusters={"c": "There is another cluster."}, refused_ids=["node2"])
     page = await open_live(browser, nodes)

@@ -1,5 +1,5 @@
-"""Records and logs what a node sees of stalls, slow syncs and elections.
+"""Records and logs what a node sees of stalls, queues, slow syncs and elections.
 
-These modules only observe: nothing that they find changes what the node does.
+These modules only observe: nothing that they find affects consensus or the store.
 :mod:`minicloud.verdict.causes` joins the records of all nodes.
 """

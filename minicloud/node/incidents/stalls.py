@@ -22,7 +22,8 @@ CLEAR_SHARE = 2 / 3
 """A stall has a kind only if that kind has taken this share of the time."""
 
 _ADVICE = {
-    "disk": "it waited for its disk. Move data_dir to a faster disk, or find out what else writes to it",
+    "disk": "it waited for its disk. Move data_dir and any log file to a faster disk, "
+    "or look for other busy programs that use the disk or the processor",
     "busy": "it was busy with its own work. Send fewer or smaller requests, or use a faster processor",
     "paused": "it was paused. Find out whether it was stopped, swapped out or throttled, "
     "or whether other programs had the processor",
@@ -34,12 +35,14 @@ _log = Logger()
 
 @frozen
 class TimeMeters:
-    """Each function returns a running total, in seconds."""
+    """The times that the process measures for its node, in seconds."""
 
     disk_s: Callable[[], float] = lambda: 0.0
-    """The time in file operations, without any pause of the whole process."""
+    """The total time in file operations, without pauses and waits for the processor."""
     busy_s: Callable[[], float] = lambda: 0.0
-    """The processor time of the reactor's thread."""
+    """The total processor time of the reactor's thread."""
+    queue_s: Callable[[], float] = lambda: 0.0
+    """How long the oldest work for a client has been waiting for its turn."""
 
 
 @frozen
@@ -89,9 +92,15 @@ class Stalls:
 
     def longest_since(self, since_s: float) -> Stall | None:
         """Return the longest stall that has ended since then."""
+        return max(self._since(since_s), key=lambda stall: stall.length_ms, default=None)
+
+    def total_since(self, since_s: float) -> float:
+        """Return how many of the seconds since then belong to stalls."""
+        return sum(min(stall.length_ms / 1000, stall.ended_s - since_s) for stall in self._since(since_s))
+
+    def _since(self, since_s: float) -> list[Stall]:
         self.check()  # after a pause, the reactor may read the sockets before it runs the tick
-        recent = [stall for stall in self._stalls if stall.ended_s >= since_s]
-        return max(recent, key=lambda stall: stall.length_ms, default=None)
+        return [stall for stall in self._stalls if stall.ended_s >= since_s]
 
     def documents(self) -> list[StallDocument]:
         """See RaftStatusDocument.stalls."""
