@@ -16,6 +16,7 @@ history. ``late_requests`` refuses requests that their clients have abandoned. T
 - ``waits``: long polls and the heartbeats of watches.
 - ``rewriting``: undo and apply.
 - ``events``: live information about the cluster.
+- ``traffic``: who keeps the node busy.
 - ``pages``: the dashboard's files and the manual.
 
 ``app.Site`` has all routes, and builds the HTTP server.

@@ -26,6 +26,7 @@ program, most later results of that run are not compared.
 ``consul``          programs that speak Consul's API
 ``together``        a program whose writes a follower forwards in a batch
 ``patient``         a program without a timeout of its own
+``observing``       a program that runs ``top``
 ``forwarding``      checks that no forwarded request waits for a former leader
 ``leaderless``      checks that a node that has lost its leader lets its clients go
 ``faults``          the faults that only these runs have

@@ -16,6 +16,7 @@ from tests.sim.programs import (
     holding,
     keys,
     merging,
+    observing,
     paging,
     patient,
     reading,
@@ -111,6 +112,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     merging.merge,
     merging.review_merge,
     merging.merge_against_each_other,
+    observing.top,
 )
 """By the ``kind`` of their request."""
 

@@ -69,6 +69,9 @@ SYNCING = "sync_mirror"
 
 SYNCING_PROGRAMS = 3
 
+OBSERVING = "top"
+"""The program that makes the nodes measure their requests. One of seven runs has it."""
+
 COPYING_BURSTS = 6
 """One of five runs copies, moves and merges. It does so at this many random times, and near some faults."""
 
@@ -133,6 +136,9 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
     if seed % 10 in (5, 8):
         requests += _copying_programs(Random(f"copies of {seed}"), faults, length_s)
+    if seed % 7 == 6:
+        top_random = Random(f"top of {seed}")
+        requests.append(Request(top_random.uniform(0.0, length_s), OBSERVING, "k0", top_random.random()))
     if has_proxy:
         draw = stuck_writes if has_long_cut else stuck_restore
         cut, stuck = draw(Random(f"proxy of {seed}"), length_s + 1.0)
@@ -246,7 +252,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, *COPYING, TOGETHER, PATIENT, SYNCING)]
+    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, *COPYING, TOGETHER, PATIENT, SYNCING, OBSERVING)]
     others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]

@@ -107,7 +107,7 @@ def test_competing_programs_copy_move_and_merge_in_every_way():
 @pytest.mark.thorough
 def test_copies_stay_true_if_keys_change_between_the_steps_of_their_search(monkeypatch):
     """Usually, the simulated clock stands still during a search, so no write comes in between."""
-    monkeypatch.setattr(TurnBudget, "later_turn", lambda turns: deferLater(turns._reactor, 0.003))
+    monkeypatch.setattr(TurnBudget, "later_turn", lambda turns, request: deferLater(turns._reactor, 0.003))
     result = run_plan(plan_with_copies())
     assert (result.violation, result.detail) == ("", "")
 

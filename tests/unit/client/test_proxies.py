@@ -64,6 +64,7 @@ CALLS = {
     "renew_lease": lambda kv: kv.renew_lease(7),
     "revoke_lease": lambda kv: kv.revoke_lease(7),
     "remove_history_rule": lambda kv: kv.remove_history_rule(""),
+    "top": lambda kv: kv.top(),
     "members": lambda kv: kv.members(),
     "remove": lambda kv: kv.remove("node3"),
 }

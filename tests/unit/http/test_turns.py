@@ -60,7 +60,7 @@ def test_the_longest_wait_is_that_of_the_oldest_work_in_either_queue(order):
     queue = {
         "quick": lambda: turns.do_next_turn(list),
         "costly": lambda: turns.do_costly(list),
-        "step": turns.later_turn,
+        "step": lambda: turns.later_turn("a request"),
     }
     for kind in order:
         queue[kind]()
@@ -177,7 +177,7 @@ def test_the_steps_of_all_long_requests_share_one_budget(busy):
 
     async def search(request):
         for _ in range(3):
-            await busy.server.turns.later_turn()
+            await busy.server.turns.later_turn(request)
             busy.clock.rightNow += BUILDING_S
             steps.append(request)
         return Response(204)

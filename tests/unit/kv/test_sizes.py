@@ -2,6 +2,7 @@
 
 import pytest
 
+from minicloud.common.limits import KEY_OVERHEAD_BYTES, TIMER_BYTES
 from minicloud.kv.commands import (
     Acquire,
     Add,
@@ -21,7 +22,7 @@ from minicloud.kv.commands import (
 )
 from minicloud.kv.leases import PART_BYTES
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, TIMER_BYTES, stage_bytes, staged_bytes, store_bytes
+from minicloud.kv.sizes import stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 

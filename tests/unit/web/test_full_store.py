@@ -38,6 +38,7 @@ def test_a_write_that_does_not_fit_gets_advice(world, node, method, target, head
     assert (
         "10000 of 10000 bytes (the limit of node n2). Delete keys, or raise max_store_bytes" in response.json["detail"]
     )
+    assert "cloudctl du" in response.json["detail"]
     assert "larger disks. A new limit counts only after you restart" in response.json["detail"]
     assert world.value("b") is None
 

@@ -68,7 +68,7 @@ class MemoryAdapter(BaseAdapter):
 def test_schemathesis_finds_nothing(make_world, label, node):
     operation = OPERATIONS[label]
     # Most random timeouts are too long, and a short wait is enough.
-    names = {"timeout", "wait"} if label == "POST /locks/{key}" else {"timeout"}
+    names = {"timeout", "wait"} if label in ("POST /locks/{key}", "GET /top") else {"timeout"}
     query = {each.name: "1s" for each in operation.query if each.name in names} or None
     valid, invalid = (operation.as_strategy(mode, query=query) for mode in GenerationMode)
     world = make_world(auth_token=TOKEN, auth_reads=True)

@@ -209,6 +209,7 @@ CASES = {
     "POST /raft/transfer": [RightsCase("admin", "/raft/transfer", b"{}", JSON)],
     "POST /raft/verify": [RightsCase("admin", "/raft/verify", b"", JSON)],
     "POST /cluster/dismiss": [RightsCase("admin", "/cluster/dismiss", b'{"cluster_id":"retired"}', JSON)],
+    "GET /top": [RightsCase("admin", "/top?wait=1ms")],
     "GET /debug": [RightsCase("admin", "/debug")],
     "GET /tokens": [RightsCase("admin", "/tokens")],
     "POST /tokens": [RightsCase("admin", "/tokens", b'{"name":"new"}', JSON)],

@@ -1,0 +1,86 @@
+"""The command ``top``, which shows who keeps the nodes busy."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+from attrs import asdict
+
+from minicloud.cli.display import output
+from minicloud.cli.group import cli
+from minicloud.cli.invocation import Invocation, with_invocation
+from minicloud.cli.options import duration
+from minicloud.cli.reactor_thread import wait
+from minicloud.common.limits import MAX_TOP_ADDRESSES
+from minicloud.common.text import printable, size
+
+if TYPE_CHECKING:
+    from minicloud.client import TopRow
+
+SHOWN_ROWS = 20
+
+_COLUMNS = ("busy", "token", "address", "node", "request", "per second", "traffic", "failed", "open")
+
+
+@cli.command(short_help="Show who keeps the nodes busy.")
+@click.option(
+    "--for",
+    "for_s",
+    type=duration("100ms", "5m"),
+    default=3.0,
+    metavar="TIME",
+    help="How long to count.  [default: 3s]",
+)
+@with_invocation
+def top(ctl: Invocation, for_s: float) -> None:
+    """Count the requests on all members for a moment, and show who has sent them. This needs the administrator's token, but no leader.
+
+    "busy" is the share of the node's time that the requests took, without consensus and the disk. "traffic" counts the bodies in both
+    directions, "failed" the errors and redirects, and "open" the requests in progress, such as watches.
+
+    A follower counts the writes that it forwards. The leader shows only its time for them, as "(forwarded)". A member that is
+    unreachable or too old is named on stderr.
+
+    \b
+    cloudctl top
+    cloudctl top --for 1m -o json
+    """
+    result = wait(ctl.client.top(wait=for_s))
+    if ctl.options.output == "json":
+        output.write_json(asdict(result))
+    else:
+        output.write_rows(ctl.options.output, _COLUMNS, [_cells(row) for row in result.rows[:SHOWN_ROWS]])
+        if not result.rows:
+            output.write_message(printable(f"No requests on {', '.join(result.nodes)} within {for_s:g} s."))
+        elif len(result.rows) > SHOWN_ROWS:
+            output.write_message(f"These are the busiest {SHOWN_ROWS} of {len(result.rows)} rows; -o json has all.")
+    for node_id, reason in result.missing.items():
+        output.write_message(printable(f"Warning: the requests on {node_id} were not counted: {reason}"))
+
+
+def _cells(row: TopRow) -> list[object]:
+    return [
+        f"{row.busy:.0%}",
+        row.token,
+        "(forwarded)" if row.forwarded else _address_cell(row.addresses),
+        row.node,
+        row.request,
+        _rate_cell(row.requests / row.seconds) if row.requests else None,
+        f"{size(round(row.bytes / row.seconds))}/s" if row.bytes else None,
+        ", ".join(f"{count} x {status}" for status, count in row.failed.items()) or None,
+        row.open or None,
+    ]
+
+
+def _address_cell(addresses: Sequence[str]) -> str:
+    """Return the most active address and the number of the others, such as ``10.0.0.5 +3``."""
+    if len(addresses) <= 1:
+        return "".join(addresses)
+    or_more = " or more" if len(addresses) >= MAX_TOP_ADDRESSES else ""
+    return f"{addresses[0]} +{len(addresses) - 1}{or_more}"
+
+
+def _rate_cell(per_second: float) -> str:
+    return f"{per_second:.1f}" if per_second >= 0.1 else "<0.1"

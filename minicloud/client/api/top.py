@@ -1,0 +1,100 @@
+"""Asks all members at the same time who keeps them busy. No request needs a leader."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from minicloud.client import responses
+from minicloud.client.arguments import duration_text
+from minicloud.client.errors import ClientError, FailedAttempt, Unauthorized, Unavailable
+from minicloud.client.requests import ClientRequest, query
+from minicloud.client.results import TopResult, TopRow
+from minicloud.client.routing.older_nodes import check_version
+from minicloud.client.routing.redirects import MEMBERS
+from minicloud.client.routing.router import Router
+from minicloud.client.servers import member_server
+from minicloud.client.transports.interface import NodeResponse, Transport
+
+
+async def collect_rows(router: Router, transport: Transport, wait_s: float, timeout_s: float) -> TopResult:
+    """Let each member count for ``wait_s``. Raises ClientError if no node does."""
+    deadline = transport.now() + wait_s + timeout_s
+    target = "/top" + query({"wait": duration_text("wait", wait_s)})
+    advertised = await _advertised_servers(router, timeout_s)
+    left_s = deadline - transport.now()
+    request = ClientRequest("GET", target, delay_s=wait_s, read_timeout_s=left_s, needs="0.15")
+    # The advertised addresses may be out of reach, and a configured one may be a proxy that leads
+    # to any node. So ask at both, and go by the id in each response.
+    servers = list(dict.fromkeys(filter(None, (*router.configured, *advertised.values()))))
+    outcomes = await transport.together(router.send_once(server, request, left_s) for server in servers)
+
+    rows_by_node: dict[str, list[TopRow]] = {}
+    refusals: dict[str, ClientError] = {}
+    reasons_by_server: dict[str | None, str] = {None: "it has no HTTP address"}
+    for server, outcome in zip(servers, outcomes, strict=True):
+        if isinstance(outcome, FailedAttempt):
+            reasons_by_server[server] = f"{server}: {outcome.reason}"
+            continue
+        try:
+            check_version(request, outcome)
+            node_id, rows = _parse(outcome)
+        except ClientError as error:
+            refusals[outcome.header("Minicloud-Node")] = error
+            reasons_by_server[server] = str(error)
+        else:
+            rows_by_node.setdefault(node_id, rows)
+            reasons_by_server[server] = f"node {node_id} responds at {server}"
+
+    if refusals and not rows_by_node:
+        # A wrong token matters more than a member that is too old.
+        raise max(refusals.values(), key=lambda error: isinstance(error, Unauthorized))
+    if not rows_by_node:
+        failures = tuple(each for each in outcomes if isinstance(each, FailedAttempt))
+        raise Unavailable(failures, timed_out=transport.now() >= deadline)
+    missing = {
+        node_id: str(refusals.get(node_id, reasons_by_server[server]))
+        for node_id, server in advertised.items()
+        if node_id not in rows_by_node
+    }
+    ranked = [row for rows in rows_by_node.values() for row in rows]
+    ranked.sort(key=lambda row: (row.busy, row.open), reverse=True)
+    return TopResult(rows=tuple(ranked), nodes=tuple(sorted(rows_by_node)), missing=missing)
+
+
+async def _advertised_servers(router: Router, timeout_s: float) -> dict[str, str | None]:
+    """Return the base URL of each member, and allow the token to be sent there."""
+    response = await router.call(MEMBERS, timeout_s)
+    found = responses.members(response)
+    router.tokens.remember_members(response.server, found)
+    return {member.node_id: member_server(member.http_addr, response.server) for member in found.members}
+
+
+def _parse(response: NodeResponse) -> tuple[str, list[TopRow]]:
+    """Return the node's id and its rows, or raise the response's error."""
+    document = responses.json_object(response)
+    listed = responses.objects(response, document, "rows")
+    try:
+        node_id = str(document["node_id"])
+        seconds = float(document["seconds"])
+        if not seconds > 0:
+            raise responses.invalid(response, "has counted for no time")
+        return node_id, [_parse_row(row, node_id, seconds) for row in listed]
+    except (KeyError, TypeError, ValueError):
+        raise responses.invalid(response, "has malformed counts") from None
+
+
+def _parse_row(row: Mapping[str, Any], node_id: str, seconds: float) -> TopRow:
+    return TopRow(
+        token=row["token"],
+        addresses=tuple(map(str, row["addresses"])),
+        node=node_id,
+        request=str(row["request"]),
+        forwarded=bool(row["forwarded"]),
+        seconds=seconds,
+        busy_seconds=float(row["busy_seconds"]),
+        requests=int(row["requests"]),
+        bytes=int(row["bytes"]),
+        failed={int(status): int(count) for status, count in dict(row["failed"]).items()},
+        open=int(row["open"]),
+    )

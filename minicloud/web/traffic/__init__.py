@@ -1,0 +1,1 @@
+"""Finds out who keeps a node busy, for ``GET /top``."""
