@@ -228,7 +228,7 @@ function setWriting(now) {
 
 /** @param {unknown} error */
 function writeFailure(error) {
-  if (error instanceof ErrorResponse && error.code === "conflict") {
+  if (error instanceof ErrorResponse && error.code === "conflict" && !error.isUnconfirmed) {
     return "Nothing was written: a key has changed since the preview. Preview again.";
   }
   return changeFailure(error, "“Changes” shows whether it has.");
