@@ -10,6 +10,7 @@ import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
 import { startRights } from "./rights.js";
 import { startServices } from "./services/view.js";
+import { showSignInIfRequired } from "./sign-in.js";
 import { startToken } from "./token.js";
 import { startMasks } from "./values/masks.js";
 
@@ -50,6 +51,7 @@ function startViews() {
       if (name === view) $(`to-${name}`).setAttribute("aria-current", "page");
       else $(`to-${name}`).removeAttribute("aria-current");
     }
+    showSignInIfRequired(view);
     // A link from one view to another hides itself, which would lose the focus.
     if (focusedView?.hidden) $(`${view}-title`).focus();
   };

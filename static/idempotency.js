@@ -24,7 +24,7 @@ const NAME_BYTES = 16;
 const NUMBER_DIGITS = 24;
 
 /** These refusals depend on the store's state, and a leader may send them without remembering them. */
-const EARLY_REFUSALS = ["conflict", "key_not_found", "lease_not_found", "not_kept", "store_full", "too_many"];
+const EARLY_REFUSALS = ["conflict", "key_not_found", "not_kept", "store_full", "too_many"];
 /** If the Idempotency-Key is known to be used, these refusals are the remembered outcome. */
 const OUTCOMES = ["conflict", "fence_lost", "lease_not_found", "precondition_failed", "too_many"];
 /** Matches a node's claim such as "; nothing was changed", which covers only the attempt that it has seen. */

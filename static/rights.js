@@ -1,7 +1,6 @@
 // What the token may do, so that the page offers nothing else. Without a valid token it offers everything, and asks for one when needed.
 
 import { getJson, isRequestError, isUnauthorized, READ_TIMEOUT_MS, token } from "./api.js";
-import { $ } from "./dom.js";
 
 const RETRY_MS = 5000;
 const UNKNOWN = { role: "none", prefixes: [], read_prefixes: [] };
@@ -9,11 +8,11 @@ const UNKNOWN = { role: "none", prefixes: [], read_prefixes: [] };
 /** The response of /rights. */
 let current = UNKNOWN;
 let retryTimer = 0;
+let wasAccepted = false;
 const listeners = [];
 
 export function startRights() {
-  // Deferred, so that the listener in token.js stores the token first.
-  $("token-form").addEventListener("submit", () => queueMicrotask(load));
+  token.onSet(load);
   load();
 }
 
@@ -30,6 +29,7 @@ async function load() {
   }
   if (token.get() !== sent) return;
   current = { ...UNKNOWN, ...found }; // Behind a load balancer, a node of 0.5 may respond.
+  wasAccepted ||= sent !== "" && current.role !== "none";
   // base.css hides the classes "for-admin" and "for-writers" accordingly.
   document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";
   listeners.forEach((listener) => listener());
@@ -38,6 +38,11 @@ async function load() {
 /** Calls `listener()` whenever the rights were read. */
 export function onRights(listener) {
   listeners.push(listener);
+}
+
+/** Whether the node has accepted a token since the page was loaded. That token may have expired since. */
+export function hasSignedIn() {
+  return wasAccepted;
 }
 
 /** Returns how the history names the token's author, "(rejected)", or null if that is not known. */

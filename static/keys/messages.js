@@ -1,23 +1,24 @@
 // Messages beside the tree or the value. A request that fails with 401 is retried when the user enters a token.
 
 import { changeFailure, ErrorResponse, isOutcomeUnknown, isUnauthorized, token } from "../api.js";
-import { $, showMessage } from "../dom.js";
-import { askForToken } from "../token.js";
+import { showMessage } from "../dom.js";
+import { hasSignedIn } from "../rights.js";
+import { askForToken, askToSignIn } from "../token.js";
+
+/** Maps a place to the view that has nothing to show if a read for that place is refused. */
+const VIEW_OF = { tree: "keys", recent: "recent", locks: "locks", services: "services" };
 
 /** Maps a place ("tree" or "value") to the request that waits for a token. */
 const waiting = new Map();
 let rejectedToken = "";
 
 export function startMessages() {
-  $("token-form").addEventListener("submit", () =>
-    // Deferred, so that the listener in token.js stores the token first.
-    queueMicrotask(() => {
-      if (!token.get() || token.get() === rejectedToken) return;
-      const requests = [...waiting.values()];
-      waiting.clear();
-      requests.forEach((repeat) => repeat());
-    }),
-  );
+  token.onSet(() => {
+    if (token.get() === rejectedToken) return;
+    const requests = [...waiting.values()];
+    waiting.clear();
+    requests.forEach((repeat) => repeat());
+  });
 }
 
 /** Shows a message beside the value. */
@@ -56,6 +57,11 @@ function needsToken(error, place, repeat) {
   }
   waiting.set(place, repeat);
   rejectedToken = token.get();
+  // If a token expires, the view stays, because the user may be in the middle of an edit.
+  if (place in VIEW_OF && !hasSignedIn()) {
+    askToSignIn(VIEW_OF[place]);
+    return "";
+  }
   if (mayTakeFocus(place)) askForToken();
   if (rejectedToken) return "The node rejected this token. Enter the right one under Token.";
   return "This needs your token: enter it under Token. It is in the file “token” in your client folder.";

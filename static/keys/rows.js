@@ -2,7 +2,7 @@
 
 import { element, setText } from "../dom.js";
 import { rowLabel, showKey, spelledOut, textIn } from "./names.js";
-import { count, keyCount, shortSize } from "../text.js";
+import { keyCount, shortSize } from "../text.js";
 import { followSwitch, masked } from "../values/masks.js";
 import { markEdges } from "../values/stand-ins.js";
 
@@ -48,7 +48,7 @@ export function showRow(row, { page, entry, position }, state) {
     showValue(value, text);
     row.setAttribute("aria-label", description(entry, folder, text));
   });
-  setText(note, entry.isFolder ? count(entry.count) : keyNote(entry));
+  setText(note, entry.isFolder ? keyCount(entry.count) : keyNote(entry));
   row.setAttribute("aria-level", folder.depth + 1);
   row.setAttribute("aria-posinset", position);
   row.setAttribute("aria-setsize", folder.complete ? folder.size : -1);

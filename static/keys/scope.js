@@ -1,6 +1,6 @@
 // The prefix that the Keys view shows if the token does not reach all keys. The node names the token's prefixes in its 403.
 
-import { ErrorResponse } from "../api.js";
+import { ErrorResponse, token } from "../api.js";
 import { $, element, setText } from "../dom.js";
 import { linkedKey } from "./link.js";
 import { spelledOut } from "./names.js";
@@ -16,9 +16,8 @@ let onChange = null;
 export function startScope(callback) {
   onChange = callback;
   $("keys-prefix").addEventListener("change", () => choose(prefixes[$("keys-prefix").selectedIndex]));
-  // Another token may reach more. Deferred, so that the listener in token.js stores it first.
-  const reset = () => queueMicrotask(() => prefixes.length > 0 && use([], ""));
-  $("token-form").addEventListener("submit", reset);
+  // Another token may reach more.
+  token.onSet(() => prefixes.length > 0 && use([], ""));
 }
 
 /** Returns the prefix of all keys that the view lists and watches. */

@@ -130,6 +130,6 @@ async function change(send, done) {
   } catch (error) {
     if (!isRequestError(error)) throw error;
     if (error.code === "fence_lost") say("warn", "Nothing was changed: that holder no longer has the lock.");
-    else say("bad", error.status === 401 ? readFailure(error, "locks", () => {}) : changeFailure(error, "Look at the list."));
+    else say("bad", error.status === 401 ? readFailure(error, "release", () => {}) : changeFailure(error, "Look at the list."));
   }
 }

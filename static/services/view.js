@@ -3,7 +3,7 @@
 // The records are polled. A watch would send 100 events a second for 1,000 instances, would need a
 // connection for each prefix of the token, and would not report that an instance has fallen silent.
 
-import { ErrorResponse, isRequestError } from "../api.js";
+import { ErrorResponse, isRequestError, token } from "../api.js";
 import { $, setText, showMessage } from "../dom.js";
 import { readFailure } from "../keys/messages.js";
 import { spelledOut } from "../keys/names.js";
@@ -42,7 +42,7 @@ export function startServices() {
     restart();
   });
   // The prefixes of a new token are not known until its rights have been read.
-  byId("token-form").addEventListener("submit", () => {
+  token.onSet(() => {
     hasRights = false;
     restart();
   });

@@ -22,7 +22,7 @@ from tests.support.processes import set_frozen
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Node]:
-    with node_with_token(tmp_path) as started:
+    with node_with_token(tmp_path, auth_reads=True) as started:
         yield with_two_folders(started)
 
 
@@ -35,7 +35,7 @@ def window(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 def test_the_main_jobs_work(node: Node, window: Window) -> None:
     window.open(f"{node.url}/dashboard#cluster")
     window.find("#plot-requests .u-over")
-    window.click("#to-keys")
+    sign_in(window)
     promote_a_key(node, window)
     delete_a_folder_and_undo(node, window)
     edit_a_folder(node, window)
@@ -43,8 +43,17 @@ def test_the_main_jobs_work(node: Node, window: Window) -> None:
     assert window.uncaught_errors() == []
 
 
+def sign_in(window: Window) -> None:
+    window.click("#to-keys")
+    window.until_text("#sign-in-title", "Sign in to see the keys")
+    window.fill("#token", "wrong" + Keys.ENTER)
+    window.until_text("#token-hint", "The node rejected this token")
+    window.fill("#token", TOKEN + Keys.ENTER)
+    window.until_text("#tree-count", "6 keys")
+
+
 def promote_a_key(node: Node, window: Window) -> None:
-    """Copy one of three differences, and enter the token when the page asks for it."""
+    """Copy one of three differences."""
     window.click("#folder-compare")
     window.fill("#pair-source", "staging/")
     window.fill("#pair-target", "shop/")
@@ -52,8 +61,6 @@ def promote_a_key(node: Node, window: Window) -> None:
     window.click("#pair-preview")
     window.click(".change:nth-child(2) .tick")
     window.click(".pair-controls button:last-child")
-    window.until_text("#pair-outcome", "This needs your token")
-    window.fill("#token", TOKEN + Keys.ENTER)
     window.click("#pair-write")
     window.until_text("#pair-outcome", "Copied 1 key")
     window.find("#pair-undo")

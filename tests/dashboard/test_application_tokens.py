@@ -36,8 +36,9 @@ async def open_with(browser: Browser, cluster: Cluster, **fields: object) -> Key
     url = dashboard_url(cluster, cluster.others(cluster.leader())[0]).removesuffix("#cluster")
     keys = await KeysPage.open_at(browser, url)
     keys.page.expect_errors("status of 401")
-    await keys.page.until_text("tree-message", "needs your token")
+    await keys.wait_for("sign-in")
     await keys.enter_token(token)
+    await keys.page.until("document.querySelector('.named-token') !== null")
     return keys
 
 

@@ -70,7 +70,7 @@ async def test_the_changes_need_a_token_and_bring_a_deleted_key_back(browser: Br
     keys = await open_view(browser, node, "recent", token="")
     page = keys.page
     page.expect_errors(UNAUTHORIZED)
-    await keys.message("This needs your token", "recent-message")
+    await keys.wait_for("sign-in")
     await keys.enter_token(TOKEN)
     await page.until_text("recent-log", f"by mistake {MARKUP}{MARKUP}deleted")
     await page.click_on(labelled(f"Undo: revision {revision}"))
@@ -251,7 +251,7 @@ async def test_forgetting_the_token_clears_the_page_but_asks_before_it_loses_an_
 
     await page.fill("value", "first-secret")
     await keys.forget_token()
-    await keys.message("This needs your token")
+    await keys.wait_for("sign-in")
     assert "first-secret" not in await page.evaluate("document.body.textContent")
     assert await page.evaluate("sessionStorage.length") == 0
     assert not await page.evaluate("document.getElementById('edit').checkVisibility()")

@@ -58,3 +58,19 @@ async def test_a_phone_has_two_rows_even_with_long_names(browser: Browser, nodes
         )
         assert height < 85
         assert width <= 390
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_polling_notice_moves_neither_the_verdict_nor_a_control(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_cluster(browser, nodes)
+    for width in (1280, 1100, 900, 600, 390):
+        await page.resize(width, 600)
+        await page.until(f"innerWidth === {width}")
+        without_notice, with_notice = await page.evaluate(
+            """[true, false].map((isHidden) => {
+                document.getElementById("polling").hidden = isHidden;
+                const parts = document.querySelectorAll(".views, #verdict, .switch, #token-box, #to-docs");
+                return [...parts].map((part) => part.getBoundingClientRect().toJSON());
+            })"""
+        )
+        assert with_notice == without_notice, width

@@ -57,7 +57,7 @@ async def test_changes_of_others_appear_by_themselves(browser: Browser, nodes: F
     keys = await open_following(browser, nodes, "a")
     change(nodes, "f/2", b"v")
     await keys.page.until(f"{COUNT} === '3 keys'")
-    assert await keys.rows() == [["1", "a", "1 B"], ["1", "f/", "2"]]
+    assert await keys.rows() == [["1", "a", "1 B"], ["1", "f/", "2 keys"]]
     change(nodes, "a", b"new")
     await keys.message("This key has changed. This is its new value.")
     assert await keys.value() == "new"
@@ -204,7 +204,7 @@ async def test_the_page_follows_changes_with_a_token(browser: Browser, make_node
     nodes.put("a")
     keys = await KeysPage.open_at(browser, nodes.url())
     keys.page.expect_errors("status of 401")
-    await keys.message("This needs your token", "tree-message")
+    await keys.wait_for("sign-in")
     await keys.page.fill("token", "secret")
     await keys.page.press("Enter")
     await keys.page.until(FOLLOWING)

@@ -10,7 +10,7 @@ from minicloud.common.limits import MAX_TOKEN_BYTES
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.held_responses import Requests
-from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.keys_page import FOLLOWING, KeysPage
 
 UNAUTHORIZED = "status of 401"
 
@@ -204,15 +204,16 @@ def read_protected(make_nodes: Callable[..., FakeNodes]) -> FakeNodes:
     return nodes
 
 
-async def open_without_token(browser: Browser, nodes: FakeNodes) -> tuple[KeysPage, Requests]:
-    """Open the view without a token, and close the token field that appears."""
+async def open_with_expired_token(browser: Browser, nodes: FakeNodes) -> tuple[KeysPage, Requests]:
+    """Sign in, and then swap the token for one that the node rejects."""
     keys = await KeysPage.open_at(browser, nodes.url())
     keys.page.expect_errors(UNAUTHORIZED)
-    await keys.page.until("document.activeElement.id === 'token'")
-    await keys.page.until("document.querySelector('#tree .waiting')?.textContent === 'Not loaded'")
-    await keys.page.until("document.getElementById('tree-count').textContent === 'Number of keys unknown'")
-    await keys.page.press("Escape")
-    await keys.page.until("!document.getElementById('token-box').open")
+    await keys.wait_for("sign-in")
+    await keys.enter_token("secret")
+    await keys.page.until_text("token-state", "(admin)")
+    await keys.page.until(FOLLOWING)
+    await keys.tree_loaded()
+    await keys.page.evaluate("sessionStorage.setItem('minicloud.token', 'expired')")
     return keys, await Requests.intercept(keys)
 
 
@@ -220,7 +221,7 @@ async def open_without_token(browser: Browser, nodes: FakeNodes) -> tuple[KeysPa
 async def test_a_token_is_not_rejected_by_the_response_to_an_earlier_request(
     browser: Browser, read_protected: FakeNodes
 ) -> None:
-    keys, requests = await open_without_token(browser, read_protected)
+    keys, requests = await open_with_expired_token(browser, read_protected)
     await requests.hold("path.includes('/kv/')")
     await keys.page.evaluate("location.hash = '#keys/a'")
     await requests.until_held()
@@ -235,7 +236,7 @@ async def test_a_token_is_not_rejected_by_the_response_to_an_earlier_request(
 async def test_a_rejected_search_does_not_move_the_focus_to_the_token(
     browser: Browser, read_protected: FakeNodes
 ) -> None:
-    keys, requests = await open_without_token(browser, read_protected)
+    keys, requests = await open_with_expired_token(browser, read_protected)
     await keys.page.evaluate("document.getElementById('search').focus()")
     await keys.page.type("u")
     await keys.page.until("requests.sent.length === 2")
@@ -243,7 +244,7 @@ async def test_a_rejected_search_does_not_move_the_focus_to_the_token(
     await keys.page.type("sers/")
     fields = "['search', 'token'].map((id) => document.getElementById(id).value)"
     assert await keys.page.evaluate(fields) == ["users/", ""]
-    assert "enter it under Token" in await keys.page.text("tree-message")
+    assert "Enter the right one under Token" in await keys.page.text("tree-message")
     await keys.page.until("requests.sent.length === 4")
     await requests.until_finished()
     await enter_token(keys)
@@ -256,13 +257,13 @@ async def test_a_rejected_search_does_not_move_the_focus_to_the_token(
 async def test_a_late_rejection_of_a_search_does_not_move_the_focus_from_the_editor(
     browser: Browser, read_protected: FakeNodes
 ) -> None:
-    keys, requests = await open_without_token(browser, read_protected)
+    keys, requests = await open_with_expired_token(browser, read_protected)
     await requests.hold("path.startsWith('/kv?')")
     await keys.page.fill("search", "u")
-    await requests.until_held()
+    await requests.until_held(2)  # the listing and the count
     await keys.page.click("new-key")
     await requests.release()
-    await keys.message("This needs your token", "tree-message")
+    await keys.message("The node rejected this token", "tree-message")
     assert await keys.page.focused() == "key"
 
 
@@ -289,19 +290,21 @@ async def _write(keys: KeysPage) -> None:
 async def test_a_rejected_request_for_a_key_does_not_move_the_focus_from_the_search(
     browser: Browser, read_protected: FakeNodes, act: Callable[[KeysPage], Awaitable[None]], focused: str, then: str
 ) -> None:
-    keys, requests = await open_without_token(browser, read_protected)
+    keys, requests = await open_with_expired_token(browser, read_protected)
     await requests.hold("path.startsWith('/kv/')")
     await act(keys)
     await requests.until_held()
     await keys.page.evaluate(f"document.activeElement.blur(); document.getElementById('{focused}')?.focus()")
     await requests.release()
-    await keys.message("This needs your token")
+    await keys.message("The node rejected this token")
     assert await keys.page.focused() == then
 
 
 @pytest_twisted.ensureDeferred
 async def test_after_a_wrong_token_the_focus_returns_to_its_field(browser: Browser, read_protected: FakeNodes) -> None:
-    keys, requests = await open_without_token(browser, read_protected)
+    keys, requests = await open_with_expired_token(browser, read_protected)
+    await keys.click("refresh", "The node rejected this token", "tree-message")
+    await requests.until_finished()
     await keys.page.evaluate("document.getElementById('token-box').open = true")
     await keys.page.fill("token", "wrong")
     await keys.page.press("Enter")

@@ -47,11 +47,11 @@ async def test_after_a_response_that_is_not_from_the_node_the_outcome_is_unknown
 
 
 @pytest_twisted.ensureDeferred
-async def test_without_a_leader_a_write_has_certainly_failed(browser: Browser, nodes: FakeNodes) -> None:
+async def test_without_a_leader_a_refusal_cannot_be_made_final(browser: Browser, nodes: FakeNodes) -> None:
     keys, _requests = await open_note(browser, nodes)
     keys.page.expect_errors("status of 503")
     nodes.cluster.leader = None
-    assert "may have taken effect" not in await keys.edit("mine", "No leader")
+    assert "has not confirmed this refusal" in await keys.edit("mine", "No leader")
 
 
 @pytest.mark.parametrize("by_another", [False, True])

@@ -50,7 +50,7 @@ def store(nodes: FakeNodes, *keys: str) -> None:
 async def test_folders_show_their_number_of_keys_and_load_when_opened(browser: Browser, nodes: FakeNodes) -> None:
     store(nodes, "app", "users/ann", "users/bob", "users/ops/carl", "zoo/lion")
     keys = await KeysPage.open(browser, nodes)
-    assert await keys.rows() == [["1", "app", "4 B"], ["1", "users/", "3"], ["1", "zoo/", "1"]]
+    assert await keys.rows() == [["1", "app", "4 B"], ["1", "users/", "3 keys"], ["1", "zoo/", "1 key"]]
     assert await keys.page.evaluate(COUNT) == "5 keys"
     assert await keys.page.text("tree-age") == "Updated automatically"
     requests = len(keys.requests())
@@ -59,12 +59,12 @@ async def test_folders_show_their_number_of_keys_and_load_when_opened(browser: B
     await keys.open_folder("ops/")
     assert await keys.rows() == [
         ["1", "app", "4 B"],
-        ["1", "users/", "3"],
+        ["1", "users/", "3 keys"],
         ["2", "ann", "5 B"],
         ["2", "bob", "6 B"],
-        ["2", "ops/", "1"],
+        ["2", "ops/", "1 key"],
         ["3", "carl", "0 B"],
-        ["1", "zoo/", "1"],
+        ["1", "zoo/", "1 key"],
     ]
     await keys.click_row("users/")
     assert await keys.names() == ["app", "users/", "zoo/"]
@@ -228,11 +228,11 @@ async def test_own_writes_appear_in_the_tree(browser: Browser, nodes: FakeNodes)
         await keys.create(key, "12345")
     assert await keys.rows() == [
         ["1", "abc", "5 B"],
-        ["1", "new/", "1"],
-        ["1", "users/", "3"],
+        ["1", "new/", "1 key"],
+        ["1", "users/", "3 keys"],
         ["2", "ann", "4 B"],
         ["2", "bob", "5 B"],
-        ["2", "ops/", "1"],
+        ["2", "ops/", "1 key"],
         ["1", "zoo", "5 B"],
         ["1", "🔑", "5 B"],
     ]
@@ -389,7 +389,7 @@ async def test_rejected_reads_are_repeated_with_the_token(
     store(nodes, "a/b", "k")
     keys = await KeysPage.open_at(browser, nodes.url(), "k")
     keys.page.expect_errors("status of 401")
-    await keys.message("This needs your token", "tree-message")
+    await keys.wait_for("sign-in")
     await keys.page.fill("token", "secret")
     await keys.page.press("Enter")
     await keys.page.until("!document.getElementById('value-view').hidden")

@@ -36,7 +36,7 @@ async def test_a_listing_from_before_own_writes_is_requested_again(browser: Brow
     await keys.wait_for("value-view")
     await keys.delete()
     await requests.release()
-    assert await keys.rows() == [["1", "a", "1 B"], ["1", "c", "1 B"], ["1", "f/", "2"]]
+    assert await keys.rows() == [["1", "a", "1 B"], ["1", "c", "1 B"], ["1", "f/", "2 keys"]]
     assert await keys.page.evaluate(COUNT) == "4 keys"
 
 
@@ -52,7 +52,7 @@ async def test_a_write_that_a_listing_already_includes_is_not_counted_twice(brow
     await keys.page.until("requests.sent.length - requests.finished === 1")
     assert await keys.page.evaluate(COUNT) == "2 keys"
     await requests.release()
-    assert await keys.rows() == [["1", "f/", "2"]]
+    assert await keys.rows() == [["1", "f/", "2 keys"]]
     assert await keys.page.evaluate(COUNT) == "2 keys"
 
 
@@ -78,7 +78,7 @@ async def test_resolving_a_conflict_does_not_change_the_number_of_keys(browser: 
     await keys.click("use-theirs", "Your changes")
     await requests.until_finished()
     assert await keys.page.evaluate(COUNT) == "1 key"
-    assert await keys.rows() == [["1", "f/", "1"]]
+    assert await keys.rows() == [["1", "f/", "1 key"]]
     await keys.begin_new("f/gone", "mine")
     nodes.put("f/gone")
     await keys.click("save", "Not saved")
@@ -87,7 +87,7 @@ async def test_resolving_a_conflict_does_not_change_the_number_of_keys(browser: 
     await keys.click("use-theirs", "Your changes")
     await requests.until_finished()
     assert await keys.page.evaluate(COUNT) == "1 key"
-    assert await keys.rows() == [["1", "f/", "1"]]
+    assert await keys.rows() == [["1", "f/", "1 key"]]
 
 
 @frozen
@@ -132,7 +132,7 @@ async def test_a_folder_stays_if_other_clients_added_keys_to_it(
     await keys.tree_loaded()
     for folder in grown.closed:
         await keys.press_on_row(folder, "ArrowLeft")
-    assert (await keys.rows())[0][2] == "1", "the number from before the key was added"
+    assert (await keys.rows())[0][2] == "1 key", "the number from before the key was added"
     await keys.delete()
     await requests.until_finished()
     assert await keys.names() == grown.left

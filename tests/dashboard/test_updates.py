@@ -95,7 +95,7 @@ async def test_the_reason_for_polling_can_be_read_with_the_keyboard(
     proxy, page = await open_without_stream(browser, make_proxy)
     text = "document.getElementById('polling-reason')"
     assert not await page.evaluate(f"{text}.checkVisibility()")
-    await page.evaluate("document.getElementById('show-secrets').focus()")
+    await page.evaluate("document.getElementById('to-services').focus()")
     await page.press("Tab")
     assert await page.evaluate("document.activeElement.textContent") == "Polling"
     await page.press("Enter")
