@@ -5,17 +5,12 @@ from __future__ import annotations
 from minicloud.client import Unavailable
 from tests.sim.programs.program import Program, expect
 
-COUNTED = "top counts on every healthy node"
-
 COUNT_S = 1.0
 
 
 async def top(program: Program) -> None:
-    """Count for a moment. Each node is asked only once, so any fault excuses a failure."""
-    began_s = program.fleet.world.clock.rightNow
+    """Count for a moment. Each node is asked only once, so even an earlier fault can fail the call."""
     call = await program.call("top", program.admin.top(wait=COUNT_S), refusals=(Unavailable,), extra_s=COUNT_S)
-    if program.fleet.health.has_served_everywhere(program.host, began_s):
-        expect(call, call.error, None, COUNTED)
     if not call.has_failed:
         counted_twice = [row for row in call.result.rows if row.forwarded and row.requests]
         expect(call, counted_twice, [], "only the follower counts a forwarded request")

@@ -136,7 +136,7 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
     if seed % 10 in (5, 8):
         requests += _copying_programs(Random(f"copies of {seed}"), faults, length_s)
-    if seed % 7 == 6:
+    if seed % 7 == 5:
         top_random = Random(f"top of {seed}")
         requests.append(Request(top_random.uniform(0.0, length_s), OBSERVING, "k0", top_random.random()))
     if has_proxy:

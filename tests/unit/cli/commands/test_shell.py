@@ -113,6 +113,8 @@ def test_a_file_of_commands_exits_as_unavailable_only_if_it_has_written_nothing(
         "lease show 7",
         "token list",
         "history-rule list",
+        "top --for 1s",
+        "du shop/",
     ],
 )
 def test_a_line_that_only_reads_is_recognised(line: str) -> None:
