@@ -15,10 +15,13 @@ from minicloud.client.routing.redirects import MEMBERS
 from minicloud.client.routing.router import Router
 from minicloud.client.servers import member_server
 from minicloud.client.transports.interface import NodeResponse, Transport
+from minicloud.common.durations import MAX_TIMEOUT_S
 
 
 async def collect_rows(router: Router, transport: Transport, wait_s: float, timeout_s: float) -> TopResult:
     """Let each member count for ``wait_s``. Raises ClientError if no node does."""
+    if wait_s > MAX_TIMEOUT_S:
+        raise ValueError(f"wait must be at most {MAX_TIMEOUT_S:g} seconds, not {wait_s:g}")
     deadline = transport.now() + wait_s + timeout_s
     target = "/top" + query({"wait": duration_text("wait", wait_s)})
     advertised = await _advertised_servers(router, timeout_s)

@@ -87,6 +87,11 @@ def test_it_is_an_error_if_no_node_counts(network, responder, error):
         network.result(network.client(SERVER, timeout_s=0.5).top(wait=0.5))
 
 
+def test_too_long_a_count_is_refused_before_any_request(network):
+    with pytest.raises(ValueError, match="at most 300 seconds"):
+        network.result(network.client(SERVER).top(wait=301))
+
+
 @pytest.mark.thorough
 def test_it_needs_the_administrator_but_no_leader_and_may_outlast_the_timeout(cloudctl, network, monkeypatch, tmp_path):
     world = simulated_cluster(network, monkeypatch, with_tokens=True)
