@@ -1,8 +1,6 @@
 import pytest
 from twisted.logger import formatEvent, globalLogPublisher
 
-from tests.support.memory_files import MachineStopped
-
 
 @pytest.fixture
 def log_lines():
@@ -15,19 +13,3 @@ def log_lines():
     globalLogPublisher.addObserver(note)
     yield lines
     globalLogPublisher.removeObserver(note)
-
-
-@pytest.fixture(autouse=True)
-def faults_in_the_log():
-    """Fail the test if a node has logged an unexpected exception."""
-    found = []
-
-    def look_at(event):
-        failure = event.get("log_failure")
-        if failure is not None and not failure.check(MachineStopped):
-            found.append(failure.getTraceback())
-
-    globalLogPublisher.addObserver(look_at)
-    yield found
-    globalLogPublisher.removeObserver(look_at)
-    assert found == []

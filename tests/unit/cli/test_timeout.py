@@ -67,7 +67,8 @@ def test_a_read_from_a_silent_server_times_out(
 def test_a_write_to_a_silent_server_times_out_with_an_unknown_outcome(
     network: Network, cloudctl: Cloudctl, command: tuple[str, ...], place: str
 ) -> None:
-    network.serve(SERVER, silence)
+    network.serve(SERVER, always=silence)
+    network.pings[SERVER] = raw(204)  # Otherwise, a change of members is never sent.
     status, took_s = timed(network, cloudctl, *PLACES[place](command))
     assert (status, took_s) == (6, pytest.approx(TIMEOUT_S, abs=STEPS_S))
 
@@ -107,7 +108,7 @@ RESPONSES: dict[tuple[str, ...], Responder] = {
 def test_the_node_times_out_a_little_earlier(
     network: Network, cloudctl: Cloudctl, command: tuple[str, ...], place: str
 ) -> None:
-    network.serve(SERVER, RESPONSES[command])
+    network.serve(SERVER, RESPONSES[command], always=raw(404))
     assert cloudctl(*PLACES[place](command)).status == 0
     assert node_timeouts_ms(network) == [round((TIMEOUT_S - RESPONSE_MARGIN_S) * 1000)]
 

@@ -124,7 +124,7 @@ def test_one_slow_response_does_not_leave_the_next_write_at_a_frozen_node(networ
 
 
 def test_a_refused_repetition_does_not_end_the_retry(network: Network) -> None:
-    network.serve(FRONT, silence, late(network, 5, DONE), problem(503, "overloaded", retryable=True))
+    network.serve(FRONT, silence, late(network, 5, DONE), always=problem(503, "overloaded", retryable=True))
     assert network.result(network.client(FRONT).put("k", "v")).revision == 12
 
 

@@ -161,6 +161,7 @@ def test_a_lost_connection_ends_the_wait(network: Network, world: RealWorld) -> 
 
 
 @pytest.mark.thorough
+@pytest.mark.logs_failure(of=[ZeroDivisionError])
 def test_an_unexpected_error_of_a_watch_ends_the_wait(network: Network, world: RealWorld, monkeypatch) -> None:
     waiting = waiting_for_change(network)
     monkeypatch.setattr(prefix_reader, "_events_of", lambda batch: 1 / 0)

@@ -70,6 +70,7 @@ async def test_the_reactor_watches_all_sockets_as_one_until_the_last_is_closed(f
 
 
 @pytest.mark.parametrize("fails_at_the_end", [False, True])
+@pytest.mark.logs_failure(of=[AssertionError])
 @pytest_twisted.ensureDeferred
 async def test_a_bug_closes_only_its_own_connection(factory, fails_at_the_end):
     factory.fails_at_the_end = fails_at_the_end

@@ -165,6 +165,7 @@ def test_a_request_whose_client_disconnects_before_its_turn_is_not_carried_out(b
     assert {target for _, target, _ in busy.echo.served} == {b"/slow"}
 
 
+@pytest.mark.logs_failure(of=[ZeroDivisionError])
 def test_an_error_while_a_body_is_built_gets_an_internal_error(busy):
     busy.echo.routes[b"/broken"] = lambda request: LazyResponse(200, build=lambda: 1 // 0)
     connection = busy.connect()

@@ -12,6 +12,8 @@ from minicloud.raft.ready import Ready
 from tests.sim.stage import ask, elect, world_of
 from tests.sim.violation import Violation
 
+pytestmark = pytest.mark.logs_failure(of=[AssertionError])
+
 
 def broken(*_):
     raise AssertionError("an impossible state")

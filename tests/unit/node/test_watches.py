@@ -2,6 +2,7 @@
 
 import sys
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.logger import capturedLogs
@@ -229,6 +230,7 @@ def test_many_changes_at_once_are_taken_in_parts():
     assert max(sizes) <= buffer_module.MAX_PART_CHANGES
 
 
+@pytest.mark.logs_failure(of=[ZeroDivisionError])
 def test_a_failing_watcher_harms_nobody_else():
     stage = WatchedStore()
     stage.watch(ALL, lambda: 1 / 0, None)

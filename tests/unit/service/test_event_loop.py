@@ -72,6 +72,7 @@ def test_a_call_can_be_cancelled_even_in_its_own_turn(reactor):
     assert (seen, later.active()) == ([], False)
 
 
+@pytest.mark.logs_failure(of=[ZeroDivisionError])
 def test_bugs_are_logged_and_the_turn_goes_on(reactor):
     seen = []
     connect(reactor, connectionLost=lambda protocol, reason: 1 / 0).close()

@@ -152,6 +152,7 @@ def test_the_leader_applies_its_own_limit_to_each_value(forwarding):
     assert (large.problem, small.code, batch_statuses(forwarding)) == ("value_too_large", 200, [200])
 
 
+@pytest.mark.logs_failure(of=[AssertionError])
 def test_a_bug_in_one_write_is_logged_with_its_id_and_does_not_fail_the_others(scripted, logged):
     scripted.leader.script += [Deferred(), "not a step"]
     broken, other = together(

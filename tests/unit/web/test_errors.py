@@ -54,6 +54,7 @@ def test_a_removed_node_responds_with_removed_and_not_with_no_leader(scripted, m
 
 
 @pytest.mark.parametrize("is_async", [True, False])
+@pytest.mark.logs_failure(of=[AssertionError, ZeroDivisionError])
 def test_an_unexpected_error_returns_500_without_a_traceback_and_is_logged(scripted, logged, is_async):
     if is_async:
         scripted.leader.script.append(ZeroDivisionError("secret detail"))
@@ -110,6 +111,7 @@ def test_requests_are_not_logged(scripted, logged):
     assert logged == []
 
 
+@pytest.mark.logs_failure(of=[OSError])
 def test_a_response_that_cannot_be_sent_is_logged(scripted, logged):
     done = Deferred()
     scripted.leader.script.append(done)

@@ -45,6 +45,7 @@ def test_a_task_begins_at_once_or_after_an_interval_and_can_be_stopped(counter):
 
 
 @pytest.mark.parametrize("at_once", [True, False])
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_a_task_continues_after_a_fault(counter, logged, at_once):
     counter.is_broken = True
     counter.task.start(now=at_once)
@@ -54,6 +55,7 @@ def test_a_task_continues_after_a_fault(counter, logged, at_once):
     assert (counter.count, counter.task.is_running) == (5 if at_once else 4, True)
 
 
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_repeated_faults_are_logged_in_long_intervals(counter, logged):
     counter.is_broken = True
     counter.task.start(now=False)

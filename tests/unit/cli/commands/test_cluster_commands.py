@@ -87,7 +87,9 @@ def test_status_says_how_full_the_store_is(
 
 
 def test_status_shows_every_member_even_if_unreachable(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), document(STATUS))
+    network.serve(
+        SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), document(STATUS), always=raw(404)
+    )
     done = cloudctl("status", "-o", "table")
     assert done.status == 0
     assert done.out.decode().splitlines() == [
@@ -166,7 +168,12 @@ def test_status_detects_an_address_of_another_node(network: Network, cloudctl: C
 
 
 def test_status_shows_why_a_node_is_suspended(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, members(), document({**STATUS, "state": "Learner", "problem": "node2 may be in a cluster."}))
+    network.serve(
+        SERVER,
+        members(),
+        document({**STATUS, "state": "Learner", "problem": "node2 may be in a cluster."}),
+        NO_SERVICES,
+    )
     shown = cloudctl("status").out.decode()
     assert "node1" in shown
     assert "node2 may be in a cluster." in shown
@@ -189,7 +196,7 @@ def test_status_shows_a_displaced_node_beside_the_member_that_has_its_id(
 
 
 def test_status_notes_a_refused_machine_but_the_cluster_is_healthy(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, members(member("node1", SERVER)), document({**STATUS, "refused_ids": ["node3"]}))
+    network.serve(SERVER, members(member("node1", SERVER)), document({**STATUS, "refused_ids": ["node3"]}), NO_SERVICES)
     done = cloudctl("status", "--check")
     assert b"Another machine runs as node3, and is refused" in done.out
     assert done.status == 0
@@ -209,7 +216,7 @@ def test_status_check_exits_5_unless_the_cluster_is_healthy(
     network: Network, cloudctl: Cloudctl, second: dict[str, object] | None, status: int
 ) -> None:
     there = "127.0.0.1:9002"
-    network.serve(SERVER, members(member("node1", SERVER), member("node2", there)), document(STATUS))
+    network.serve(SERVER, members(member("node1", SERVER), member("node2", there)), document(STATUS), always=raw(404))
     if second is not None:
         network.serve(there, document({**STATUS, "node_id": "node2", **second}))
     done = cloudctl("status", "--check")
@@ -254,7 +261,9 @@ def test_status_check_exits_5_without_a_leader(network: Network, cloudctl: Cloud
 
 
 def test_status_as_json_has_reports_for_all_members(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), document(STATUS))
+    network.serve(
+        SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), document(STATUS), always=raw(404)
+    )
     first, second = json.loads(cloudctl("-o", "json", "status").out)["members"]
     assert (first["reachable"], first["status"]["term"]) == (True, 3)
     assert (second["reachable"], second["status"], second["reason"]) == (False, None, "connection refused")
@@ -300,7 +309,9 @@ OTHER = "127.0.0.1:9002"
 
 @pytest.mark.parametrize("name", ["node1", "node2"])
 def test_status_fails_if_the_servers_are_in_different_clusters(network: Network, cloudctl: Cloudctl, name: str) -> None:
-    network.serve(SERVER, members(member("node1", SERVER, is_leader=True)), document(STATUS | {"cluster_id": "one"}))
+    network.serve(
+        SERVER, members(member("node1", SERVER, is_leader=True)), document(STATUS | {"cluster_id": "one"}), NO_SERVICES
+    )
     network.serve(OTHER, document(STATUS | {"node_id": name, "cluster_id": "two"}))
     done = cloudctl("-s", f"{SERVER},{OTHER}", "status")
     assert done.status == 5
@@ -312,7 +323,11 @@ def test_status_fails_if_the_servers_are_in_different_clusters(network: Network,
 
 def test_status_asks_nodes_of_an_older_version_for_their_cluster(network: Network, cloudctl: Cloudctl) -> None:
     network.serve(
-        SERVER, members(member("node1", SERVER, is_leader=True)), document(STATUS), document({"cluster_id": "one"})
+        SERVER,
+        members(member("node1", SERVER, is_leader=True)),
+        document(STATUS),
+        document({"cluster_id": "one"}),
+        NO_SERVICES,
     )
     network.serve(OTHER, document(STATUS | {"node_id": "node2"}), document({"cluster_id": "two"}))
     assert cloudctl("-s", f"{SERVER},{OTHER}", "status", "--check").status == 5
@@ -320,7 +335,7 @@ def test_status_asks_nodes_of_an_older_version_for_their_cluster(network: Networ
 
 def test_status_shows_a_warning_about_another_cluster_and_stays_healthy(network: Network, cloudctl: Cloudctl) -> None:
     warned = STATUS | {"other_clusters": {"old": "There is another cluster."}}
-    network.serve(SERVER, members(member("node1", SERVER, is_leader=True)), document(warned))
+    network.serve(SERVER, members(member("node1", SERVER, is_leader=True)), document(warned), NO_SERVICES)
     done = cloudctl("status", "--check")
     assert done.status == 0
     assert "There is another cluster." in done.out.decode()

@@ -12,6 +12,7 @@ from minicloud.cli.commands import keys
 from minicloud.cli.display import output
 from tests.support.scripted_servers import Network, document, found, problem
 from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.pages import page
 
 CREATED = document({"key": "foo", "revision": 12, "created": True})
 
@@ -158,7 +159,9 @@ def test_a_stale_get_warns_if_the_key_may_exist(network: Network, cloudctl: Clou
 
 
 def test_delete_shows_whether_the_key_existed(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, document({"revision": 9, "deleted": True}), document({"revision": 10, "deleted": False}))
+    network.serve(
+        SERVER, document({"revision": 9, "deleted": True}), document({"revision": 10, "deleted": False}), always=page()
+    )
     assert cloudctl("delete", "foo", "--if-revision", "7").out == b"foo: deleted, revision 9\n"
     assert network.seen[0].headers["if-match"] == '"7"'
     gone = cloudctl("delete", "foo")

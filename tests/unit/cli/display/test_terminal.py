@@ -8,7 +8,7 @@ from contextlib import redirect_stderr
 import pytest
 
 from minicloud import __version__
-from tests.support.scripted_servers import Network, document, member, members
+from tests.support.scripted_servers import Network, document, member, members, raw
 from tests.unit.cli.bench_server import BenchServer
 from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
 from tests.unit.cli.pages import item, page
@@ -55,7 +55,7 @@ def test_status_at_80_columns_keeps_the_important_columns(
     network: Network, cloudctl: Cloudctl, terminal: RecordingTerminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-    network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), STATUS)
+    network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), STATUS, always=raw(404))
     cloudctl("status", on=terminal)
     assert [line.rstrip() for line in lines(terminal)] == [
         "node   state        commit  leader  http            note",
@@ -77,7 +77,9 @@ def test_the_edge_of_the_terminal_cuts_no_url_of_status(
     monkeypatch.setenv("COLUMNS", str(columns))
     if responds:
         status = document({"node_id": "node1", "state": "Follower", "version": __version__})
-        network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), status)
+        network.serve(
+            SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), status, always=raw(404)
+        )
     with redirect_stderr(terminal):
         cloudctl("-s", f"{SERVER},127.0.0.1:9002,127.0.0.1:9003", "status")
     urls = [url for line in lines(terminal) for url in re.finditer(r"\S+://\S+", line)]

@@ -106,6 +106,7 @@ def test_a_former_leader_forwards_a_change_to_the_new_one(network, cluster) -> N
         (RuntimeError("a bug"), OutcomeUnknown),
     ],
 )
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_each_error_of_a_node_has_its_own_exception(network, cluster, error, exception) -> None:
     cluster.nodes["node1"].script += [succeed(None), error]
     with pytest.raises(exception):

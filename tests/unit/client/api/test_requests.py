@@ -251,7 +251,7 @@ def test_status_has_a_report_for_every_member_even_without_a_response(network: N
         member("node4", ""),
         member("node5", "e:9005"),
     )
-    network.serve(A, listed, document({"node_id": "node1", "state": "Leader"}))
+    network.serve(A, listed, document({"node_id": "node1", "state": "Leader"}), always=raw(404))
     network.serve(B, problem(401, "unauthorized", "needs the token"))
     network.serve("e:9005", raw(200, b"<html>"))
     reports = network.result(network.client(A).status())
@@ -267,7 +267,7 @@ def test_status_has_a_report_for_every_member_even_without_a_response(network: N
 
 
 def test_status_waits_only_briefly_for_a_silent_member(network: Network) -> None:
-    network.serve(A, members(member("node1", A), member("node2", B)), document({"node_id": "node1"}))
+    network.serve(A, members(member("node1", A), member("node2", B)), document({"node_id": "node1"}), always=raw(404))
     network.serve(B, always=silence)
     reports = network.result(network.client(A).status(), within_s=3.0)
     assert reports[1].reason == "no response within 2 s"

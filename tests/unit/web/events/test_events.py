@@ -344,6 +344,7 @@ def _break(stage, once):
     node.members = broken
 
 
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_all_events_continue_after_a_fault(stage):
     page = stage.watch()
     stage.pass_time(2.0)
@@ -358,6 +359,7 @@ def test_all_events_continue_after_a_fault(stage):
     assert page.events("cluster")[-1]["leader"] is None
 
 
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_samples_and_deadlines_do_not_depend_on_the_list_of_members(stage):
     page = stage.watch()
     page.stop_reading()
@@ -367,6 +369,7 @@ def test_samples_and_deadlines_do_not_depend_on_the_list_of_members(stage):
     assert stage.rates["node1"].samples.count >= STALL_TIMEOUT_S
 
 
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_cluster_events_do_not_depend_on_the_list_of_changes(stage, monkeypatch):
     page = stage.watch()
     stage.pass_time(2.0)
@@ -380,6 +383,7 @@ def test_cluster_events_do_not_depend_on_the_list_of_changes(stage, monkeypatch)
     assert len(page.fresh("cluster")) >= 3
 
 
+@pytest.mark.logs_failure(of=[RuntimeError])
 def test_there_are_more_samples_after_a_fault(stage, monkeypatch):
     page = stage.watch()
     page.fresh()
