@@ -135,7 +135,8 @@ class _DelayedProtocol(Protocol):
 
 
 def _handshake_too_slow(_outcome: object, timeout_s: float) -> NoReturn:
-    raise _no_tls(f"nothing within {timeout_s:g} s")
+    # The kernel accepts connections even for a process that stands still.
+    raise HandshakeFailed(f"no TLS handshake within {timeout_s:g} s: the server is paused, overloaded, or without TLS")
 
 
 def why_it_failed(error: BaseException | None) -> HandshakeFailed:

@@ -131,7 +131,7 @@ def test_a_handshake_has_a_timeout(stage: TlsDialing) -> None:
     stage.reactor.advance(0.1)
     assert never_sent(stage.failure())
     assert reason_of(stage.failure(), CONNECT_TIMEOUT_S) == (
-        "the server does not seem to use TLS (nothing within 5 s); check the port, or use http://"
+        "no TLS handshake within 5 s: the server is paused, overloaded, or without TLS"
     )
     assert stage.is_closed()
     assert stage.protocol.events == []
