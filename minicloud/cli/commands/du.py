@@ -85,7 +85,7 @@ class _Scan:
             self.row_count += 1
             self.key_count += key_count
             self.total_bytes += size_bytes
-            if self._prefix and name == f"{self._prefix}/":
+            if self._prefix and not self._prefix.endswith("/") and name == f"{self._prefix}/":
                 self.lacks_slash = True
             yield _Row(name, key_count, size_bytes)
 

@@ -51,13 +51,36 @@ def top(ctl: Invocation, for_s: float) -> None:
     if ctl.options.output == "json":
         output.write_json(asdict(result))
     else:
-        output.write_rows(ctl.options.output, _COLUMNS, [_cells(row) for row in result.rows[:SHOWN_ROWS]])
+        shown = _shown_rows(result.rows)
+        _write_table(ctl.options.output, shown)
         if not result.rows:
             output.write_message(printable(f"No requests on {', '.join(result.nodes)} within {for_s:g} s."))
-        elif len(result.rows) > SHOWN_ROWS:
-            output.write_message(f"These are the busiest {SHOWN_ROWS} of {len(result.rows)} rows; -o json has all.")
+        elif len(result.rows) > len(shown):
+            output.write_message(f"These are {len(shown)} of {len(result.rows)} rows; -o json has all.")
     for node_id, reason in result.missing.items():
         output.write_message(printable(f"Warning: the requests on {node_id} were not counted: {reason}"))
+
+
+def _shown_rows(rows: Sequence[TopRow]) -> list[TopRow]:
+    """Return the busiest rows, and the row with the most traffic.
+
+    A program can saturate a link, and yet take almost none of a node's time.
+    """
+    shown = list(rows[:SHOWN_ROWS])
+    largest = max(rows, key=lambda row: row.bytes, default=None)
+    if largest is not None and largest not in shown:
+        shown.append(largest)
+    return shown
+
+
+def _write_table(chosen_format: str | None, rows: Sequence[TopRow]) -> None:
+    cells = output.cells(_cells(row) for row in rows)
+    if output.list_format(chosen_format) == "plain":
+        output.write_rows(chosen_format, _COLUMNS, cells)
+        return
+    from minicloud.cli.display import screen
+
+    screen.write(screen.folded(_COLUMNS, cells, "request"))
 
 
 def _cells(row: TopRow) -> list[object]:

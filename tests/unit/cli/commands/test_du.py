@@ -56,7 +56,7 @@ def test_a_table_has_the_largest_rows_and_json_has_all(cloudctl, world, monkeypa
 
 
 def test_a_folder_without_its_slash_gets_a_hint(cloudctl, world):
-    world.fill(["shop/a", "/b"])
+    world.fill(["shop/a", "shop//c", "/b"])
     assert "run 'cloudctl du shop/'" in cloudctl("du", "shop").err
     for prefix in ("", "sho", "shop/"):
         assert "Hint" not in cloudctl("du", prefix).err

@@ -60,6 +60,28 @@ def test_only_json_has_all_rows(network, cloudctl):
     assert json.loads(cloudctl("top", "-o", "json").out) == {"rows": rows, "nodes": ["n1"], "missing": {}}
 
 
+def test_the_row_with_the_most_traffic_is_shown_however_little_time_it_takes(network, cloudctl):
+    serve(network, n1=counts("n1", *[{"busy_seconds": 0.01, "bytes": 9}] * 25, {"token": "uploads", "bytes": 10**7}))
+    done = cloudctl("top")
+    assert b"uploads" in done.out.splitlines()[-1]
+    assert "21 of 26 rows" in done.err
+
+
+@pytest.mark.parametrize(
+    ("columns", "lines"),
+    [
+        (120, ["0%    (invalid)  192.168.10.7  n1    GET /kv?prefix=app/\\t  -           -        6 x 401  -"]),
+        (80, ["0%    (invalid)  192.168.10.7  n1    -           -        6 x 401  -", "      GET /kv?prefix=app/\\t"]),
+    ],
+)
+def test_a_narrow_terminal_has_each_request_below_its_row(network, cloudctl, terminal, monkeypatch, columns, lines):
+    monkeypatch.setenv("COLUMNS", str(columns))
+    sender = {"token": "(invalid)", "addresses": ["192.168.10.7"]}
+    serve(network, n1=counts("n1", sender | {"request": "GET /kv?prefix=app/\t", "failed": {"401": 6}}))
+    cloudctl("top", on=terminal)
+    assert terminal.getvalue().splitlines()[1:] == lines
+
+
 def test_members_that_have_not_counted_are_named(network, cloudctl):
     serve(network, n1=counts("n1"), old=problem(404, "unknown_path"), down=None, frozen=silence, moved=counts("n1"))
     done = cloudctl("top", "--for", "1s", "--timeout", "1s")
