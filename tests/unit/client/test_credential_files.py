@@ -13,7 +13,7 @@ from minicloud.inputs.connection import VARIABLES
 from minicloud.inputs.handover import HANDOVER_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.clients import CLIENTS, client_of
-from tests.support.scripted_servers import PUT_DONE, Network, document, problem
+from tests.support.scripted_servers import PUT_DONE, Network, document, late, problem
 from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
 REFUSED = problem(401, "unauthorized")
@@ -123,7 +123,7 @@ def test_a_token_from_elsewhere_never_yields_to_the_folders(network: Network, fo
 @pytest.mark.parametrize("is_overtaken", [False, True], ids=["alone", "another call takes the new token"])
 def test_a_write_with_an_unknown_outcome_keeps_its_token(network: Network, folder: Path, is_overtaken: bool) -> None:
     kv = connect(network, "a")
-    network.serve("a:443", problem(504, "outcome_unknown"), always=needs_new_token)
+    network.serve("a:443", late(network, 0.5, problem(504, "outcome_unknown")), always=needs_new_token)
     unknown = network.start(kv.put("k", "only once"))
     (folder / "token").write_text("new")
     if is_overtaken:
@@ -132,6 +132,14 @@ def test_a_write_with_an_unknown_outcome_keeps_its_token(network: Network, folde
         network.result(unknown)
     assert [seen.headers["authorization"] for seen in network.seen if seen.body == b"only once"] == ["Bearer old"] * 2
     network.result(kv.put("k", "later"))
+
+
+def test_a_write_that_has_succeeded_is_not_repeated_with_a_new_token(network: Network, folder: Path) -> None:
+    kv = connect(network)
+    network.serve("a:443", always=document(PUT_DONE))
+    (folder / "token").write_text("new")
+    network.result(kv.put("k", "only once"))
+    assert tokens_sent(network) == ["old"]
 
 
 def test_a_write_that_is_refused_midway_is_not_repeated(network: Network, folder: Path) -> None:
