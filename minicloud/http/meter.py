@@ -23,6 +23,8 @@ class Usage:
     """The bytes of bodies that were received or sent."""
     status: int = 0
     """The status of the response, if this piece has sent it."""
+    setup_s: float = 0.0
+    """The time of the TLS handshake, if this piece has begun a connection's first request."""
 
 
 Observer: TypeAlias = Callable[[Mapping[Any, Usage], float], None]
@@ -52,16 +54,17 @@ class Meter:
             self._served = None
         self._report(served, self._now() - began_at)
 
-    def note(self, request: Hashable, body_bytes: int = 0, status: int = 0) -> None:
+    def note(self, request: Hashable, body_bytes: int = 0, status: int = 0, setup_s: float = 0.0) -> None:
         """Record that the running code serves ``request``. See ``Usage`` for the other arguments."""
         if self._served is None:
             if self.observers:
-                self._report({request: Usage(body_bytes, status)}, 0.0)
+                self._report({request: Usage(body_bytes, status, setup_s)}, 0.0)
         elif (usage := self._served.get(request)) is None:
-            self._served[request] = Usage(body_bytes, status)
+            self._served[request] = Usage(body_bytes, status, setup_s)
         else:
             usage.body_bytes += body_bytes
             usage.status = status or usage.status
+            usage.setup_s += setup_s
 
     def _report(self, served: Mapping[Hashable, Usage], seconds: float) -> None:
         for observer in self.observers:

@@ -116,13 +116,13 @@ class Tally:
         """Count a piece of work (implements ``Observer``). Its requests share its time equally."""
         shown = [request for request in served if not self._is_hidden(request)]
         for request in shown:
-            share_s = seconds / len(shown)
+            usage = served[request]
+            share_s = seconds / len(shown) + usage.setup_s
             row = self._row_of(request)
             row.busy_s += share_s
             row.add_address(request.address, share_s)
             if row.is_forwarded:
                 continue
-            usage = served[request]
             row.body_bytes += usage.body_bytes
             if usage.status:
                 row.requests += 1

@@ -74,6 +74,21 @@ async def test_only_one_response_is_built_for_a_client_that_does_not_read(port):
 
 
 @pytest_twisted.ensureDeferred
+async def test_the_meter_charges_a_handshake_to_the_first_request(port):
+    charged = []
+
+    def observe(served, _seconds):
+        charged.extend(request.target for request, usage in served.items() if usage.setup_s > 0)
+
+    port.server.meter.observers.append(observe)
+    client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
+    with client:
+        client.sendall(encode_request("GET", "/first") + encode_request("GET", "/second", {"Connection": "close"}))
+        await deferToThread(read_all, client)
+    assert charged == ([b"/first"] if isinstance(client, ssl.SSLSocket) else [])
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_reset_connection_is_removed(port):
     def reset():
         client = port.wrap(socket.create_connection(port.address, timeout=20))

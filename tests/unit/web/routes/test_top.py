@@ -69,6 +69,14 @@ def test_one_costly_request_ranks_above_more_and_larger_ones(world):
     assert list(by_request(rows, "requests").items()) == [("GET /history?prefix=app/", 1), ("GET /kv/big", 2)]
 
 
+def test_the_time_of_a_handshake_counts_as_busy(world):
+    with counting(world) as rows:
+        connection = world.connect()
+        connection.protocol._setup_s = lambda: 30.0
+        connection.request("GET", "/livez")
+    assert by_request(rows, "busy_seconds") == {"GET /livez": 30 + 1}
+
+
 def test_tokens_are_named_even_where_none_is_needed(make_world):
     world = make_world(auth_token=TOKEN)
     senders = {"a": new_token(world, "shop"), "b": BEARER, "c": {"Authorization": "Bearer wrong"}, "d": {}}
