@@ -90,7 +90,12 @@ def test_a_restarted_node_has_not_caught_up_while_it_lacks_acknowledged_writes()
     assert node.store.get("k") is not None
 
 
-def test_after_a_restart_of_all_nodes_none_has_caught_up_before_it_has_replayed_its_log(world):
+def test_after_a_restart_of_all_nodes_none_has_caught_up_before_it_has_replayed_its_log():
+    """The new leader announces only its snapshot as committed."""
+    world = world_of(snapshot_entries=6)
+    elect(world)
+    while any(process.raft.snapshot is None for process in world.up):
+        propose_directly(world, Put("in the snapshot", b""))
     propose_directly(world, Put("k", b""))
     settle(world)
     Traffic(world).hold(AppendReply)
