@@ -43,12 +43,12 @@ def append(*arguments):
     return real_append(*arguments)
 
 
-def longest_wait_s(_turns):
+def take_longest_wait_s(_turns):
     return 0.02 if order() == "queue" else 0.0
 
 
 if __name__ == "__main__":
     real_files._sync_descriptor = sync
     Storage.append = append
-    TurnBudget.longest_wait_s = longest_wait_s
+    TurnBudget.take_longest_wait_s = take_longest_wait_s
     run()

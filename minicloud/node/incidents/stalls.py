@@ -42,7 +42,7 @@ class TimeMeters:
     busy_s: Callable[[], float] = lambda: 0.0
     """The total processor time of the reactor's thread."""
     queue_s: Callable[[], float] = lambda: 0.0
-    """How long the oldest work for a client has been waiting for its turn."""
+    """The longest time that work for a client has waited for its turn, since the previous call."""
 
 
 @frozen

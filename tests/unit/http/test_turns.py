@@ -65,9 +65,10 @@ def test_the_longest_wait_is_that_of_the_oldest_work_in_either_queue(order):
     for kind in order:
         queue[kind]()
         clock.rightNow += 1
-    assert turns.longest_wait_s() == 3
-    clock.advance(0)
-    assert turns.longest_wait_s() == 0
+    assert turns.take_longest_wait_s() == 3
+    clock.advance(1)
+    assert turns.take_longest_wait_s() == 4, "work counts even if its turn has come just before the tick"
+    assert turns.take_longest_wait_s() == 0
 
 
 def test_a_client_gets_one_slow_response_in_each_turn(busy):
