@@ -6,7 +6,7 @@ A command is a plain function: ``invocation`` gives it the options and a client,
 ``reactor_thread`` lets it wait for that client, whose reactor runs in a thread. ``interrupts`` lets
 Ctrl+C stop the calling script, too.
 
-``group`` lists the commands by task, and ``command_table`` imports only the one that runs.
+``command_table`` lists the commands by task, and imports only the one that runs.
 ``options`` has the options that commands share, and ``moments`` parses the times that users type.
 ``review`` previews the changes of ``apply`` and ``undo``, asks for confirmation, and writes them.
 
