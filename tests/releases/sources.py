@@ -24,6 +24,7 @@ RELEASES = {
     "0.12": "34d20387",
     "0.13": "aeb9dc5d",
     "0.14": "6a67c76a",
+    "0.15": "298440c3",
 }
 """The commit of each release."""
 
