@@ -147,7 +147,7 @@ echo "Files with secrets:" $(grep -rlF -e password-of-the-shop -f prod/client/to
 @pytest.mark.systemd
 def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path: Path) -> None:
     in_production = examples("docs/production.md")
-    blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/deployment.md")]}
+    blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/backups.md")]}
     init = in_production[0].block.text
     subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
     shutil.copytree(source / "prod/node1", source / "node1")
@@ -197,7 +197,7 @@ def repository_with_releases(folder: Path, source: Path) -> Path:
 @pytest.mark.systemd
 def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source: Path, tmp_path: Path) -> None:
     in_production = examples("docs/production.md")
-    blocks = {found.block.mark: found.block.text for found in in_production}
+    blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/upgrading.md")]}
     repository = repository_with_releases(tmp_path / "repository", source)
     init = in_production[0].block.text
     subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)

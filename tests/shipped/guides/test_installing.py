@@ -131,7 +131,7 @@ def upgrade_of_production(scripts: Path) -> list[str]:
     """Return the command that upgrades a node, for another environment and without systemd."""
     if sys.platform == "win32":
         pytest.skip("the commands are for a POSIX shell")
-    (text,) = (each.block.text for each in examples("docs/production.md") if each.block.mark == "systemd-upgrade")
+    (text,) = (each.block.text for each in examples("docs/upgrading.md") if each.block.mark == "systemd-upgrade")
     return ["sh", "-ec", "systemctl() { :; }\n" + text.replace("/opt/minicloud/bin", str(scripts))]
 
 

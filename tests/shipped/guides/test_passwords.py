@@ -1,6 +1,6 @@
 """Follows ``docs/passwords.md`` on a cluster from ``init``: through a leak, a total loss and a rebuild.
 
-The backups and the rebuild are those of ``docs/production.md``, with the real ``age``.
+The backups and the rebuild are those of ``docs/backups.md``, with the real ``age``.
 """
 
 import json
@@ -80,9 +80,9 @@ class Administrator(ExampleRunner):
         assert self.terminal.status == 0, f"{commands}\n{output}"
         return plain(output)
 
-    def follow_production(self, words: str) -> str:
-        """Run an example of the production guide, with this test's folders in place of the system's."""
-        commands = example_with("docs/production.md", words).block.text.removeprefix("0 3 * * * ")
+    def follow_production(self, words: str, guide: str = "docs/backups.md") -> str:
+        """Run an example for a production cluster, with this test's folders in place of the system's."""
+        commands = example_with(guide, words).block.text.removeprefix("0 3 * * * ")
         commands = commands.replace("configs/", f"{TOP}/configs/").replace("/opt/minicloud/bin/", "bin/")
         commands = commands.replace("/var/lib/prometheus/node-exporter/", "")
         return self.run(commands.replace("/var/backups/", "backups/").replace("$(date +\\%a)", "Mon"))
@@ -117,7 +117,8 @@ def set_up(reader: Administrator) -> None:
     reader.follow("apply shop.yaml --prefix shop/ --yes")
     reader.follow("token create pipeline")
     reader.run("mkdir bin backups")
-    for words in ("token create backup", "age-keygen", "install configs/backup.sh", "0 3 * * *"):
+    reader.follow_production("token create backup", "docs/production.md")
+    for words in ("age-keygen", "install configs/backup.sh", "0 3 * * *"):
         reader.follow_production(words)
 
 
@@ -163,7 +164,7 @@ def lose_all_nodes_and_rebuild(reader: Administrator, cluster: Cluster) -> None:
     cluster.wait_voters(*NAMES)
     shutil.copy(backup, reader.folder)
     assert "is encrypted with age" in reader.terminal.paste(f"cloudctl restore {backup.name} --all --yes")
-    restore = example_with("docs/production.md", "prod/client restore").block.text
+    restore = example_with("docs/backups.md", "prod/client restore").block.text
     assert "These tokens work again: ann, backup, pipeline, shop." in reader.run(answering("y", restore))
 
 

@@ -1,4 +1,4 @@
-"""Follows ``docs/production.md`` in a network namespace that has the guide's addresses.
+"""Follows ``docs/production.md`` and ``docs/backups.md`` in a network namespace with their addresses.
 
 The same cluster goes through an upgrade, new tokens, a new CA and a restore, as the other guides
 describe them. Four ``applications`` run all the while. A second cluster is behind nginx, and is
@@ -24,7 +24,10 @@ from tests.shipped.guides.output import plain
 from tests.support import document
 from tests.support.terminal import Terminal, in_namespaces, terminal_in
 
-GUIDE = "docs/production.md"
+EXAMPLES = [
+    *document.examples("docs/production.md"),
+    *(each for each in document.examples("docs/backups.md") if each.block.mark == "production"),
+]
 
 FIRST_MACHINES = {"node1": "10.0.0.1", "node2": "10.0.0.2", "node3": "10.0.0.3"}
 FIRST_HOSTS = list(FIRST_MACHINES.values())
@@ -47,7 +50,7 @@ class ProductionOperator(ExampleRunner):
     """Does what the guide and ``init`` say. A machine is a folder that is named after its address."""
 
     def __init__(self, terminal: Terminal) -> None:
-        super().__init__([each for each in document.examples(GUIDE) if not each.block.mark.startswith("systemd")])
+        super().__init__([each for each in EXAMPLES if not each.block.mark.startswith("systemd")])
         self.terminal = terminal
         self.applications = Applications(terminal, self.run)
         self.run("for n in 1 2 3 4 7 8; do ip address add 10.0.0.$n/32 dev lo; done")
@@ -309,14 +312,7 @@ def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
 def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(
     operator: ProductionOperator,
 ) -> None:
-    assert {each.block.mark for each in document.examples(GUIDE)} == {
-        "",
-        "systemd",
-        "systemd-check",
-        "systemd-upgrade",
-        "systemd-wipe",
-        "production",
-    }
+    assert {each.block.mark for each in EXAMPLES} == {"", "systemd", "systemd-check", "production"}
     start_last_release_and_upgrade(operator)
     back_up = set_up_backups(operator)
     scrape_and_run_a_nightly_job(operator)

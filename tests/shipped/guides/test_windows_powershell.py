@@ -130,7 +130,7 @@ def test_a_rebuild_gives_all_nodes_the_same_new_secret(tmp_path: Path) -> None:
     nodes = [tmp_path / f"prod/node{number}" for number in (1, 2, 3)]
     for node in nodes:
         node.mkdir(parents=True)
-    run_in_powershell("docs/production.md", "prod/node1/secret", tmp_path)
+    run_in_powershell("docs/backups.md", "prod/node1/secret", tmp_path)
     (secret,) = {(node / "secret").read_text(encoding="ascii") for node in nodes}
     assert len(bytes.fromhex(secret)) == 32
 
