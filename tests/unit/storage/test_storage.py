@@ -209,6 +209,21 @@ def test_replaced_entries_do_not_keep_a_segment(files, restarts, covered, first_
     assert reopened(storage, files).recovered.entries == tuple(log[first_kept - 1 :])
 
 
+def test_a_power_loss_after_a_compaction_leaves_no_gap_behind_the_snapshot():
+    """Only the unsynced entries from 10 on make the first segment obsolete."""
+    files = MemoryFiles()
+    storage = open_in_cluster(files, segment_bytes=1 << 20)
+    append_synced(storage, entries(1, 20))
+    storage.begin_segment()
+    take_snapshot(storage, meta(9))
+    replacing = entries(10, 12, term=2)
+    storage.append(replacing)
+    storage.compact(9)
+    assert len(log_files(files)) == 1
+    for left in every_outcome(files, seeds=()):
+        assert open_storage(left).recovered.entries == tuple(replacing)
+
+
 def test_the_newest_segment_is_never_removed(files):
     storage = open_in_cluster(files, segment_bytes=1 << 20)
     append_synced(storage, entries(1, 20))
