@@ -67,6 +67,10 @@ def plan_for(bug: PlantedBug, seed: int, nodes: Sequence[int] = (3, 5)) -> Plan:
     return draw_plan(seed, nodes, all_operations=bug.needs_all_operations)
 
 
+def _may_show(bug: PlantedBug, plan: Plan) -> bool:
+    return not bug.needs_kind or any(each.kind == bug.needs_kind for each in (*plan.faults, *plan.requests))
+
+
 def violation_of(plan: Plan) -> tuple[str, str]:
     """Run a plan. Return the violated invariant and the detail, or two empty strings."""
     try:
@@ -79,19 +83,19 @@ def violation_of(plan: Plan) -> tuple[str, str]:
     return result.violation, result.detail
 
 
-def hunt(bug: PlantedBug, seeds: Sequence[int], nodes: Sequence[int] = (3, 5)) -> Catch | None:
-    """Return the first seed that catches a bug, or None.
+def hunt(bug: PlantedBug, seeds: Sequence[int], nodes: Sequence[int] = (3, 5), *, check: str = "") -> Catch | None:
+    """Return the first seed that catches a bug, or None. With ``check``, only that invariant counts.
 
     Seeds that also fail without the bug are skipped. Raises AssertionError if the bug no longer fits the code that it patches.
     """
     began = time.perf_counter()
-    for count, seed in enumerate(seeds, 1):
-        plan = plan_for(bug, seed, nodes)
+    plans = (plan_for(bug, seed, nodes) for seed in seeds)
+    for count, plan in enumerate((plan for plan in plans if _may_show(bug, plan)), 1):
         with bug.planted():
             violation, detail = violation_of(plan)
         assert not _OUTDATED.search(detail), f"{bug.name} no longer fits the code that it patches: {detail}"
-        if violation and not violation_of(plan)[0]:
-            return Catch(seed, violation, count, time.perf_counter() - began, detail)
+        if violation and check in ("", violation) and not violation_of(plan)[0]:
+            return Catch(plan.seed, violation, count, time.perf_counter() - began, detail)
     return None
 
 

@@ -63,6 +63,8 @@ class PlantedBug:
     """Whether the bug only shows with all operations."""
     needs_programs: bool = False
     """Whether it only shows with real clients and routes."""
+    needs_kind: str = ""
+    """The kind of fault or program without which it does not show. A hunt skips all other seeds."""
 
     @contextmanager
     def planted(self) -> Iterator[None]:
@@ -75,8 +77,6 @@ class PlantedBug:
             patcher.restore()
 
 
-def bug(
-    what: str, needs_all_operations: bool = False, needs_programs: bool = False
-) -> Callable[[Callable[[Patcher], None]], PlantedBug]:
-    """Return a decorator that turns a function into a bug of the same name."""
-    return lambda plant: PlantedBug(plant.__name__, what, plant, needs_all_operations, needs_programs)
+def bug(what: str, **needs: Any) -> Callable[[Callable[[Patcher], None]], PlantedBug]:
+    """Return a decorator that turns a function into a bug of the same name. For ``needs``, see PlantedBug."""
+    return lambda plant: PlantedBug(plant.__name__, what, plant, **needs)
