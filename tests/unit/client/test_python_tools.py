@@ -98,3 +98,17 @@ def test_a_key_in_bytes_is_refused_wherever_it_is_given():
     ):
         with pytest.raises(TypeError, match=r"must be str, not bytes; decode\(\) it"):
             call()
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_method_that_streams_refuses_a_wrong_argument_at_the_call(kind, network, tmp_path):
+    kv = new_client(kind, network)
+    for call in (
+        lambda: kv.backup("nightly.snap"),
+        lambda: kv.export("app/", "app.jsonl"),
+        lambda: kv.export(tmp_path / "app.jsonl"),
+        lambda: kv.list(folder="app/"),
+        lambda: kv.history(prefix=b"app/"),
+    ):
+        with pytest.raises(TypeError):
+            call()
