@@ -22,12 +22,13 @@ def not_injected() -> None:
 
 
 def target_of(run: Run, fault: Fault) -> Process | None:
-    """Return the running process that the fault hits."""
-    up = [process for process in run.world.up if not process.is_foreign]
+    """Return the running process that the fault hits. Spare those with a lasting fault."""
+    spared = run.world.failed_minority
+    up = [process for process in run.world.up if not process.is_foreign and process.node_id not in spared]
     leader = run.world.leader
     if not up:
         return None
-    if leader is not None and fault.pick < LEADER_SHARE:
+    if leader in up and fault.pick < LEADER_SHARE:
         return leader
     return up[int(fault.pick * 1000) % len(up)]
 

@@ -5,6 +5,7 @@ program, most later results of that run are not compared.
 
 ==================  ==========================================================================================
 ``plan``            draws the programs and faults of a seed
+``lasting_plan``    does that for a seed with a lasting fault
 ``fleet``           starts the programs of a run, and ends them
 ``program``         what a program can do: call a client, and compare the result with the log
 ``log``             what really happened, according to the model of the store
@@ -14,6 +15,8 @@ program, most later results of that run are not compared.
 ``transfers``       programs that import and export keys
 ``following``       programs with watches and mirrors
 ``holding``         programs with locks and leases
+``rivals``          programs that take turns with a lock
+``newcomers``       programs with new clients, which ask a failed node first
 ``history``         programs that read the history, apply, forget and restore
 ``undoing``         a program that undoes changes
 ``reviewing``       programs that undo and apply what a dry run has shown
@@ -30,6 +33,7 @@ program, most later results of that run are not compared.
 ``forwarding``      checks that no forwarded request waits for a former leader
 ``leaderless``      checks that a node that has lost its leader lets its clients go
 ``faults``          the faults that only these runs have
+``lasting``         faults of a minority that last for up to three minutes
 ``hosts``           the machines of the programs
 ``servers``         the HTTP ports of the nodes
 ``reactor``         Twisted's reactor and asyncio's event loop, on simulated time and connections

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from random import Random
@@ -16,11 +16,13 @@ from tests.sim.programs import (
     holding,
     keys,
     merging,
+    newcomers,
     observing,
     paging,
     patient,
     reading,
     reviewing,
+    rivals,
     together,
     tokens,
     transfers,
@@ -116,6 +118,11 @@ PROGRAMS = FOLLOWERS | _by_name(
 )
 """By the ``kind`` of their request."""
 
+LASTING_PROGRAMS = _by_name(newcomers.newcomer, newcomers.mirror_on_each_node, rivals.take_turn)
+"""The programs that only runs with a lasting fault have."""
+
+ALL_PROGRAMS = PROGRAMS | LASTING_PROGRAMS
+
 NEED_TOKENS = [kind for kind, function in PROGRAMS.items() if function.__module__ == tokens.__name__]
 
 COPYING = [kind for kind, function in PROGRAMS.items() if function.__module__ in (copying.__name__, merging.__name__)]
@@ -150,6 +157,8 @@ class Fleet:
         self.restores: list[history.RestoreSpan] = []
         """For each call of ``restore``, when it may have taken effect."""
         self.followers: list[FollowingProgram] = []
+        self.rivalries: defaultdict[str, rivals.Rivalry] = defaultdict(rivals.Rivalry)
+        """By the name of the lock."""
         self.is_catching_up = False
         """Whether the followers' time to catch up runs. They must not spend it on pauses of their own."""
         self.is_ending = False
@@ -157,7 +166,8 @@ class Fleet:
         self.calls = 0
         self.successful_calls = 0
         self._names: Counter[str] = Counter()
-        self._running: list[Request] = []
+        self._running: list[str] = []
+        """The kinds of the programs that have not ended."""
 
     def host_for(self, pick: float) -> Host:
         """Return the host that a request or a fault selects."""
@@ -199,23 +209,27 @@ class Fleet:
     def start(self, request: Request) -> None:
         """Start the program that a plan asks for."""
         host = self.host_for(request.pick)
-        function = PROGRAMS[request.kind]
+        function = ALL_PROGRAMS[request.kind]
         sends_with_treq = function.__module__ in (consul.__name__, together.__name__, patient.__name__)
         on_asyncio = host.uses_asyncio and not sends_with_treq
-        self._running.append(request)
+        self.launch(Program(self, host, request, on_asyncio), request.kind)
+
+    def launch(self, program: Program, kind: str) -> None:
+        """Run a function of ALL_PROGRAMS. The run waits for its end."""
+        self._running.append(kind)
 
         async def run() -> None:
             with suppress(Unverifiable):
-                await function(Program(self, host, request, on_asyncio))
-            self._running.remove(request)
+                await ALL_PROGRAMS[kind](program)
+            self._running.remove(kind)
 
-        self.world.note("starts", host.node_id, request.kind)
-        host.start(run(), on_asyncio)
+        self.world.note("starts", program.host.node_id, kind)
+        program.start(run())
 
     def finish(self) -> None:
         """After the faults: let the programs end and the followers catch up, and close all clients. Raises Violation."""
         world = self.world
-        world.until(lambda: all(each.kind in FOLLOWERS for each in self._running), DONE_S, "all programs end")
+        world.until(lambda: all(kind in FOLLOWERS for kind in self._running), DONE_S, "all programs end")
         self._wait_for_followers()
         self.is_ending = True
         self.health.disturb()

@@ -7,6 +7,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from minicloud.client import ClientClosed, ClientError, Compacted, WatchEvent
+from minicloud.client.routing.timeouts import LONGEST_PAUSE_S
 from minicloud.kv.records import Change
 from tests.sim.programs.log import values_of
 from tests.sim.programs.program import PREFIX, UPLOAD_S, MethodCall, Program, Unverifiable
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
 
 MIRROR_LAG_S = 8.5
 """For how long a mirror that is not stale may lack a change: the 8 s that the guide states, and a margin for the clocks."""
+
+ON_A_SERVER_S = 10.0
+"""How long a mirror or a watch stays with a server that is not up to date, according to the manual."""
 
 LOOK_S = 0.5
 """A program looks at its watch or mirror at least this often."""
@@ -31,6 +35,7 @@ SYNCS = 6
 """How often the program ``sync_mirror`` calls ``sync``."""
 
 SYNCED = "after sync, a mirror has all earlier writes"
+MOVES_ON = "mirrors and watches move to a server that works"
 NO_GAPS = "a watch has no gap or duplicate"
 TRUE_STATES = "a mirror shows only states that existed"
 
@@ -42,6 +47,8 @@ class FollowingProgram:
         self.program = program
         self.log = program.log
         self.who = program.host.node_id
+        self._progress_s = 0.0
+        """When it last began, got an event, or was up to date, by the world's clock."""
         program.fleet.followers.append(self)
 
     @property
@@ -58,6 +65,21 @@ class FollowingProgram:
         """Whether it cannot catch up, and does not claim to be up to date."""
         return self.program.host.knows_no_member
 
+    def note_progress(self) -> None:
+        """Take note that it is not stuck now."""
+        self._progress_s = self.program.fleet.world.clock.rightNow
+
+    def check_progress(self, *, is_behind: bool) -> None:
+        """Check that it does not stay behind while a majority serves, even if a fault goes on."""
+        if not (is_behind and self.is_checked):
+            self.note_progress()
+            return
+        health = self.program.fleet.health
+        # Its connection may be dead although the server has recovered, as after a loss of power.
+        extra_s = ON_A_SERVER_S + LONGEST_PAUSE_S
+        if why := health.why_overdue(self.program.host, self._progress_s, each_server_s=ON_A_SERVER_S, extra_s=extra_s):
+            raise Violation(MOVES_ON, f"{why}: {self.lacks()}")
+
     async def follow(self) -> None:
         """Follow the keys until the run ends, or until an error."""
         raise NotImplementedError
@@ -67,6 +89,7 @@ class FollowingProgram:
         fleet = self.program.fleet
         while not fleet.is_ending:
             began_s = fleet.world.clock.rightNow
+            self.note_progress()
             try:
                 await self.follow()
             except ClientError as error:
@@ -112,11 +135,13 @@ class ChangeWatcher(FollowingProgram):
                 self._is_own = self.is_checked
                 while not program.fleet.is_ending:
                     if (event := await watch.poll(LOOK_S)) is None:
+                        self.check_progress(is_behind=bool(self.lacks()))
                         continue
                     self._check(event)
                     after = event.id
                     if program.random.random() < 0.1 and not program.fleet.is_catching_up:
                         await program.pause(program.ttl_s)  # A slow reader lets the buffers fill up.
+                    self.note_progress()
                     if program.random.random() < 0.05 and self.is_checked:
                         break
 
@@ -162,7 +187,9 @@ class StateWatcher(FollowingProgram):
         async with self.program.kv.watch(PREFIX, initial=True) as watch:
             while not self.program.fleet.is_ending:
                 if (event := await watch.poll(LOOK_S)) is None:
+                    self.check_progress(is_behind=bool(self.lacks()))
                     continue
+                self.note_progress()
                 if self.is_checked and event.kind == "put" and event.revision <= revisions.get(event.key, 0):
                     raise Violation(NO_GAPS, f"{self.who} gets {event} after revision {revisions[event.key]}")
                 revisions[event.key] = event.revision
@@ -241,6 +268,7 @@ class MirrorReader(FollowingProgram):
         self.program.start(self._loop_slowly(mirror))
         while not self.program.fleet.is_ending:
             self._check()
+            self.check_progress(is_behind=mirror.is_stale)
             await mirror.wait(LOOK_S)
 
     async def _loop_slowly(self, mirror: AsyncMirror) -> None:

@@ -18,10 +18,15 @@ to the same silent node. ``tests/unit/client/test_one_address.py`` checks how a 
 
 After a pause, a node briefly refuses the requests that may be too old. For a call that has got
 this refusal, the majority has only been there since that time ended.
+
+A bug may keep the nodes from forming such a majority, or may disturb it again and again. So while a
+lasting fault of a minority is the only fault, the other nodes *owe* their service, whatever state
+they are in. They count as a healthy majority from ELECTION_TIMEOUTS after the last change of faults.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from attrs import frozen
@@ -48,6 +53,19 @@ RESPONSE_S = SHORTEST_RETRY_S + 0.25
 RECOVERY_S = 2 * READ_TIMEOUT_S + LONGEST_PAUSE_S + SETTLE_S
 """When the majority appears, a client may have just begun an attempt in vain. It leaves a slow one only after a ping, and then pauses."""
 
+ELECTION_TIMEOUTS = 10
+"""Time for a majority to connect and to elect a leader, in election timeouts (the longest)."""
+
+
+@frozen
+class Service:
+    """A healthy majority, as one host finds it."""
+
+    nodes: tuple[str, ...]
+    since_s: float
+    bad_servers: int
+    """How many other servers the host's clients may try first."""
+
 
 @frozen
 class Majority:
@@ -67,6 +85,10 @@ class Health:
         self._world = world
         self._majority: Majority | None = None
         self._since_s = 0.0
+        self._disturbed_s = 0.0
+        """When a fault last began or ended."""
+        self.open_faults = 0
+        """How many faults have begun, and not ended."""
         self._refusing_s = 0.0
         """When a node last refused old requests, after a pause."""
         self.lagging = ""
@@ -77,7 +99,8 @@ class Health:
 
     def disturb(self) -> None:
         """Take note that a fault begins or ends."""
-        self._since_s = self._world.clock.rightNow
+        self._disturbed_s = self._world.clock.rightNow
+        self._since_s = self._disturbed_s
 
     def why_no_excuse(
         self,
@@ -92,27 +115,34 @@ class Health:
 
         ``began_s``: by the world's clock. ``only_server``: if no other is asked. ``is_too_old``: if a node has said so.
         """
-        self._look()
-        if self._majority is None or not self._is_in_touch(host):
-            return ""
-        servers = host.servers if only_server is None else [only_server]
-        unhealthy = [server for server in servers if not self._serves(server, host)]
-        if unhealthy == servers:
-            return ""
         now_s = self._world.clock.rightNow
-        since_s = max(self._since_s, self._refusing_s) if is_too_old else self._since_s
-        if is_sent_once and began_s < since_s + IDLE_CONNECTION_S:
+        for service in self._services(host, only_server):
+            since_s = max(service.since_s, self._refusing_s) if is_too_old else service.since_s
+            needed_s = service.bad_servers * READ_TIMEOUT_S + RESPONSE_S
+            if is_sent_once and began_s < since_s + IDLE_CONNECTION_S:
+                is_excused = True
+            elif since_s + SETTLE_S <= began_s:
+                has_run_out = now_s - began_s > host.timeout_s - SHORTEST_RETRY_S - LONGEST_PAUSE_S
+                is_excused = has_run_out and needed_s > max(RESPONSE_S, host.timeout_s)
+            else:
+                is_excused = host.uses_balancer or now_s - max(began_s, since_s) < needed_s + RECOVERY_S
+            if not is_excused:
+                return self._describe(service, began_s)
+        return ""
+
+    def why_overdue(self, host: Host, began_s: float, *, each_server_s: float, extra_s: float) -> str:
+        """Return why a client that has been trying since ``began_s`` should have succeeded by now.
+
+        It may spend ``each_server_s`` on each server that is not healthy, and ``extra_s`` besides.
+        The result is empty while it still has time.
+        """
+        now_s = self._world.clock.rightNow
+        if now_s - began_s <= extra_s:
             return ""
-        needed_s = (len(unhealthy) + self._count_unlisted_troubles(host)) * READ_TIMEOUT_S + RESPONSE_S
-        if since_s + SETTLE_S <= began_s:
-            has_run_out = now_s - began_s > host.timeout_s - SHORTEST_RETRY_S - LONGEST_PAUSE_S
-            is_excused = has_run_out and needed_s > max(RESPONSE_S, host.timeout_s)
-        else:
-            is_excused = host.uses_balancer or now_s - max(began_s, since_s) < needed_s + RECOVERY_S
-        if is_excused:
-            return ""
-        names = ", ".join(process.node_id for process in self._majority.members)
-        return f"it took {now_s - began_s:.2f} s, and {names} have been healthy for {now_s - since_s:.2f} s"
+        for service in self._services(host):
+            if now_s - max(began_s, service.since_s) > service.bad_servers * each_server_s + extra_s:
+                return self._describe(service, began_s)
+        return ""
 
     def has_served_everywhere(self, host: Host, began_s: float) -> bool:
         """Return whether all servers of a host have been healthy since that time of the world's clock."""
@@ -120,7 +150,29 @@ class Health:
         is_steady = self._majority is not None and self._since_s + SETTLE_S <= began_s
         return is_steady and self._is_in_touch(host) and all(self._serves(server, host) for server in host.servers)
 
+    def _describe(self, service: Service, began_s: float) -> str:
+        now_s = self._world.clock.rightNow
+        names = ", ".join(service.nodes)
+        return f"it took {now_s - began_s:.2f} s, and {names} have been healthy for {now_s - service.since_s:.2f} s"
+
     # The host
+
+    def _services(self, host: Host, only_server: str | None = None) -> Iterator[Service]:
+        """Yield the service that the nodes' state shows, and the one that they owe, if there are any."""
+        self._look()
+        if self._majority is not None and self._is_in_touch(host):
+            servers = host.servers if only_server is None else [only_server]
+            unhealthy = [server for server in servers if not self._serves(server, host)]
+            if unhealthy != servers:
+                nodes = tuple(process.node_id for process in self._majority.members)
+                yield Service(nodes, self._since_s, len(unhealthy) + self._count_unlisted_troubles(host))
+        world = self._world
+        knows_all_addresses = only_server is None and not host.uses_balancer
+        if world.failed_minority and self.open_faults == 1 and knows_all_addresses:
+            nodes = tuple(node_id for node_id in sorted(world.machines) if node_id not in world.failed_minority)
+            if all(self._are_linked(host.node_id, node_id) for node_id in nodes):
+                since_s = self._disturbed_s + ELECTION_TIMEOUTS * world.settings.election_timeout_s
+                yield Service(nodes, since_s, len(world.failed_minority))
 
     def _is_in_touch(self, host: Host) -> bool:
         is_slow = host.node_id in self._world.servers.tcp.bytes_per_s
@@ -159,7 +211,7 @@ class Health:
         majority = self._find_majority()
         if majority != self._majority:
             self._majority = majority
-            self.disturb()
+            self._since_s = self._world.clock.rightNow
 
     def _find_majority(self) -> Majority | None:
         world = self._world

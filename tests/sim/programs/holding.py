@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from minicloud.client import ClientError, LeaseLost, LockLost, LockTaken
+from minicloud.client.renewals import RENEW_AFTER
+from tests.sim.programs.health import RESPONSE_S
 from tests.sim.programs.log import State
-from tests.sim.programs.program import AVAILABLE, PREFIX, Program, expect
+from tests.sim.programs.program import AVAILABLE, HAS_REASON, PREFIX, Program, expect
 from tests.sim.violation import Violation
 
 LOCKS = "locks/"
@@ -41,16 +43,32 @@ async def _hold(program: Program, began: int, held, is_held: Callable[[State], b
         await program.pause(program.ttl_s / LOOKS_A_TTL)
 
 
-def _check_error(program: Program, error: ClientError, began_s: float) -> None:
-    """Check an error that has ended the block of a lock or a lease. Without a fault, only a restore takes those away."""
+def check_error(program: Program, error: ClientError, began: int, began_s: float) -> None:
+    """Check an error that has ended the block of a lock or a lease, or the wait for it.
+
+    ``began`` and ``began_s``: the newest index of the log, and the world's time, before that wait.
+    """
     program.fleet.world.counts[f"holder: {type(error).__name__}"] += 1
     what = f"{program.host.node_id}: {program.request.kind}"
-    if isinstance(error, LockTaken) or program.fleet.servers.has_other_cluster_answered:
+    if program.fleet.servers.has_other_cluster_answered:
         return
-    if not isinstance(error, LockLost | LeaseLost):
+    if isinstance(error, LockTaken):
+        expect(f"{what}: {error!r}", program.log.was_lock_in_use(error.name, began), True, HAS_REASON)
+    elif not isinstance(error, LockLost | LeaseLost):
         program.check_outage(what, error, began_s)
-    elif program.fleet.health.has_served_everywhere(program.host, began_s) and not program.log.model.restores:
-        raise Violation(AVAILABLE, f"there was no fault: {what}: {error!r}")
+    elif not program.log.has_restore_after(began) and (why := _why_not_lost(program, began_s)):
+        raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")
+
+
+def _why_not_lost(program: Program, began_s: float) -> str:
+    """Return why a renewal should have succeeded; empty if the faults excuse the loss."""
+    health = program.fleet.health
+    if health.has_served_everywhere(program.host, began_s):
+        return "there was no fault"
+    # The reference: a renewal "tries another server after a sixth of the ttl, between 0.25 s and 2 s".
+    each_server_s = min(max(program.ttl_s / 6, 0.25), 2.0)
+    due_s = max(began_s, program.fleet.world.clock.rightNow - program.ttl_s * (1 - RENEW_AFTER))
+    return health.why_overdue(program.host, due_s, each_server_s=each_server_s, extra_s=each_server_s + RESPONSE_S)
 
 
 async def lock(program: Program) -> None:
@@ -68,9 +86,22 @@ async def lock(program: Program) -> None:
             await _hold(program, began, held, lambda state: _is_fence_of(state, fence), fence)
             await _put_with_fence(program, fence)
     except ClientError as error:
-        _check_error(program, error, began_s)
+        check_error(program, error, began, began_s)
     if fence:
         await _put_with_fence(program, fence)
+
+
+async def lock_alone(program: Program) -> None:
+    """Take a lock that nobody else wants, write with its fence, and release it."""
+    name = LOCKS + program.fleet.new_name("alone")
+    began = program.log.newest
+    began_s = program.fleet.world.clock.rightNow
+    timeout_s = program.random.choice(LOCK_WAIT_S)
+    try:
+        async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=timeout_s) as held:
+            await _put_with_fence(program, held.fence)
+    except ClientError as error:
+        check_error(program, error, began, began_s)
 
 
 async def _put_with_fence(program: Program, fence: str) -> None:
@@ -106,4 +137,4 @@ async def lease(program: Program) -> None:
                 program.expect_sometime(shown, lambda state: (key in state) == (key in shown.result.keys))
             await _hold(program, began, held, lambda state: key in state, f"the lease {held.id} with {key}")
     except ClientError as error:
-        _check_error(program, error, began_s)
+        check_error(program, error, began, began_s)

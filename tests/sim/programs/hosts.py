@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from contextvars import ContextVar
 from functools import partial
 from random import Random
@@ -65,10 +65,12 @@ class Host:
         is_member = (self.world.configuration.get(name) is not None for name in self._server_names)
         return not self.uses_balancer and not any(is_member)
 
-    def new_client(self, token: str) -> AsyncClient | TwistedClient:
-        """Return a client with connections of its own."""
+    def new_client(self, token: str, first_nodes: Collection[str] = ()) -> AsyncClient | TwistedClient:
+        """Return a client with connections of its own. It lists ``first_nodes`` before the others."""
+        first = [f"http://{name}:{HTTP_PORT}" for name in first_nodes]
+        servers = sorted(self.servers, key=lambda server: server not in first)
         make = AsyncClient if self.uses_asyncio else partial(TwistedClient, reactor=self.reactor)
-        client = make(self.servers, token=token, timeout_s=self.timeout_s, runtime=self._runtime)
+        client = make(servers, token=token, timeout_s=self.timeout_s, runtime=self._runtime)
         self._clients.append(client)
         return client
 

@@ -94,6 +94,11 @@ class Log:
         """Return whether a later entry has replaced all keys."""
         return any(revision > self.model.revisions[index] for revision in self.model.restores)
 
+    def was_lock_in_use(self, name: str, index: int) -> bool:
+        """Return whether a lock had a holder or a waiter after that entry, or after a later one."""
+        had_waiter = any(name in dict(waiters) for _leases, _delays, waiters, _tokens in self.model.others[index:])
+        return had_waiter or any(name in state for state in self.states_since(index))
+
     def writes_with(self, note: str) -> list[int]:
         """Return the indexes of the writes that were sent with a note. Those of retries are among them, but change nothing."""
         while self._noted_index < self.newest:
