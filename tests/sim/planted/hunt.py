@@ -14,6 +14,7 @@ from attrs import frozen
 from tests.sim.plan import Plan, draw_plan
 from tests.sim.planted.patcher import PlantedBug
 from tests.sim.planted.table import BUGS, CAUGHT
+from tests.sim.programs.lasting_plan import draw_lasting_plan
 from tests.sim.programs.plan import draw_programs_plan
 from tests.sim.run import run_plan
 
@@ -62,6 +63,8 @@ def _limit() -> Iterator[None]:
 
 def plan_for(bug: PlantedBug, seed: int, nodes: Sequence[int] = (3, 5)) -> Plan:
     """Return the plan of a seed, of the kind that can catch a bug."""
+    if bug.needs_lasting_fault:
+        return draw_lasting_plan(seed, (3,))
     if bug.needs_programs:
         return draw_programs_plan(seed, (3,))
     return draw_plan(seed, nodes, all_operations=bug.needs_all_operations)

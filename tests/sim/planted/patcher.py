@@ -63,6 +63,8 @@ class PlantedBug:
     """Whether the bug only shows with all operations."""
     needs_programs: bool = False
     """Whether it only shows with real clients and routes."""
+    needs_lasting_fault: bool = False
+    """Whether it only shows while a minority fails for long."""
     needs_kind: str = ""
     """The kind of fault or program without which it does not show. A hunt skips all other seeds."""
 
