@@ -23,7 +23,6 @@ from minicloud.node.errors import NodeError
 from minicloud.web.attributions import attribution_of
 from minicloud.web.forwarding.relay import outcome_unknown
 from minicloud.web.request import KvRequest
-from minicloud.web.rights import authorize
 from minicloud.web.site import Site
 
 _WITHOUT_RESPONSE = (Code.OUTCOME_UNKNOWN, Code.LEADER_UNREACHABLE)
@@ -45,7 +44,6 @@ def forward_renewal(
     async def repeat(timeout_s: float) -> Any:
         # If this process was paused, the client may be long gone, and its lease should expire.
         node.check_age(has_begun=True)
-        authorize(node.store, request, command)  # The token may have been revoked meanwhile.
         renewed: Deferred[Any] = node.propose(command, timeout_s, attribution_of(site, request))
         renewed.addCallback(respond)
         renewed.addErrback(site.forwarder.try_leader, request)

@@ -15,6 +15,7 @@ from collections import OrderedDict
 
 from minicloud.kv.commands import Fence
 from minicloud.kv.records import extras_of
+from minicloud.kv.tokens import Token
 from minicloud.node.node import Node
 from minicloud.web.routing import Header
 
@@ -32,23 +33,30 @@ class ReleasedTickets:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._hashes: OrderedDict[int, None] = OrderedDict()
-        """A hash of each key and ticket, oldest first. The keys themselves can be long."""
+        self._hashes: OrderedDict[int, Token | None] = OrderedDict()
+        """A hash of each key and ticket, oldest first, with the token that has released it. The
+        keys themselves can be long.
+        """
 
     def has(self, key: str, ticket: str) -> bool:
-        """Return whether this ticket of the lock ``key`` was released."""
-        return hash((key, ticket)) in self._hashes
+        """Return whether this ticket of the lock ``key`` was released.
 
-    def add(self, key: str, ticket: str) -> None:
+        A release by a token that is gone does not count, because the leader may have refused it.
+        That token's late attempts are refused anyway.
+        """
+        hashed = hash((key, ticket))
+        return hashed in self._hashes and not self._node.store.tokens.is_gone(self._hashes[hashed])
+
+    def add(self, key: str, ticket: str, token: Token | None) -> None:
         """Remember a ticket. Call this before its release is proposed, so that no attempt can follow it."""
-        if self._node.follows_another_node:
+        if self._node.follows_another_node or self.has(key, ticket):
             return
-        self._hashes[hash((key, ticket))] = None
+        self._hashes[hash((key, ticket))] = token
         if len(self._hashes) > MAX_TICKETS:
             self._hashes.popitem(last=False)
 
-    def add_holder(self, key: str, fence: Fence) -> None:
+    def add_holder(self, key: str, fence: Fence, token: Token | None) -> None:
         """Remember the ticket that holds the lock ``key``, if ``fence`` belongs to that holder."""
         lock = self._node.store.get(key)
         if lock is not None and fence == Fence(key, lock.create_revision):
-            self.add(key, extras_of(lock).ticket)
+            self.add(key, extras_of(lock).ticket, token)

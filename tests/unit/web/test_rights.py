@@ -251,6 +251,10 @@ class GuardedCluster:
         settle(self.world.cluster)
 
     def send(self, route, case, prefix, token, node, method=None):
+        return self.world.begin(method or route.split()[0], *self.fill_in(case, prefix, token), node)
+
+    def fill_in(self, case, prefix, token):
+        """Return the target, the headers and the body of a request."""
         self.sent += 1
         record = self.world.node().store.get(f"{prefix}k")
         words = {"@": prefix, "<created>": record.create_revision, "<revision>": record.revision}
@@ -264,7 +268,7 @@ class GuardedCluster:
 
         headers = {name: filled(value) for name, value in case.headers.items()} | token
         body = case.body and filled(case.body.decode()).encode()
-        return self.world.begin(method or route.split()[0], filled(case.target), headers, body, node)
+        return filled(case.target), headers, body
 
     @property
     def state(self):
