@@ -50,9 +50,6 @@ class Notes:
     def store_limit_reported(self, node_id, max_store_bytes):
         self.store_limits[node_id] = max_store_bytes
 
-    def still_arriving(self, node_id):
-        self.arriving += 1
-
     def link_lost(self, node_id):
         self.note("lost", node_id)
 
