@@ -22,6 +22,7 @@ from tests.sim.programs import (
     patient,
     reading,
     reviewing,
+    revoking,
     rivals,
     together,
     tokens,
@@ -115,6 +116,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     merging.review_merge,
     merging.merge_against_each_other,
     observing.top,
+    revoking.outlive_token,
 )
 """By the ``kind`` of their request."""
 

@@ -13,6 +13,7 @@ from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
 from tests.sim.programs.faults import PROGRAM_FAULTS
 from tests.sim.programs.fleet import COPYING, FOLLOWERS, HOSTS, NEED_TOKENS, PROGRAMS
 from tests.sim.programs.patient import PREPARE_S
+from tests.sim.programs.revoking import LIFE_S
 from tests.sim.settings import SimSettings
 
 STRETCHES = (1, 1, 1, 1, 4)
@@ -71,6 +72,9 @@ SYNCING_PROGRAMS = 3
 
 OBSERVING = "top"
 """The program that makes the nodes measure their requests. One of seven runs has it."""
+
+REVOKING = "outlive_token"
+"""The program that uses a token beyond its end. One of five runs with tokens and faults ends with it."""
 
 COPYING_BURSTS = 6
 """One of five runs copies, moves and merges. It does so at this many random times, and near some faults."""
@@ -145,6 +149,11 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         faults.append(cut)
         requests += stuck
         length_s = cut.at_s + cut.for_s + 1.0
+    if seed % 5 == 2 and kinds and settings.has_tokens:
+        fault, revoking = revocations(Random(f"revocations of {seed}"), kinds, length_s)
+        faults.append(fault)
+        requests += revoking
+        length_s = fault.at_s + fault.for_s
     faults.sort(key=lambda fault: fault.at_s)
     requests.sort(key=lambda request: request.at_s)
     return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
@@ -223,6 +232,20 @@ def copying_burst(random: Random, at_s: float) -> list[Request]:
     return fills + [draw(kind, at_s) for kind in kinds]
 
 
+def revocations(random: Random, kinds: Sequence[str], at_s: float) -> tuple[Fault, list[Request]]:
+    """Return programs whose tokens end at about the same time, and a fault for that moment.
+
+    Either a follower misses the ends, or the leader is lost while it commits them.
+    """
+    requests = [
+        Request(at_s + random.uniform(0.0, NEAR_FAULT_S), REVOKING, "k0", (host + 0.5) / HOSTS, amount=random.random())
+        for host in range(HOSTS)
+    ]
+    lag = Fault(at_s=at_s + LIFE_S / 2, kind="lagging_follower", pick=0.0, for_s=2 * LIFE_S, amount=random.random())
+    losses = _lost_leader(random, kinds, at_s + LIFE_S + random.uniform(0.0, 2 * NEAR_FAULT_S))
+    return random.choice([lag, *losses]), requests
+
+
 def stuck_writes(random: Random, at_s: float) -> tuple[Fault, list[Request]]:
     """Return a long cut of the proxy, programs that write just after it, and earlier ones that open their connections."""
     requests = []
@@ -252,7 +275,8 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, *COPYING, TOGETHER, PATIENT, SYNCING, OBSERVING)]
+    drawn_elsewhere = (*FOLLOWERS, *COPYING, TOGETHER, PATIENT, SYNCING, OBSERVING, REVOKING)
+    usual = [kind for kind in PROGRAMS if kind not in drawn_elsewhere]
     others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]
