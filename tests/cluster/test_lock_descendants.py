@@ -13,6 +13,7 @@ from attrs import frozen
 
 from tests.support.cluster import Node, wait_for
 from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, begin, run, send_signal
+from tests.tools.relay import Relay
 
 pytestmark = pytest.mark.skipif(
     sys.platform not in ("linux", "win32"), reason="other systems know only the job's group"
@@ -132,6 +133,17 @@ def test_none_outlives_a_lost_lock(node: Node, tmp_path: Path) -> None:
             assert [each.says() for each in job.descendants] == [b"T"] * 3
         assert job.cloudctl.wait(START_LIMIT_S) == 4
         assert not any(each.is_running() for each in [job.first, *job.descendants])
+
+
+def test_none_is_left_when_the_lock_of_a_holder_that_is_cut_off_expires(node: Node, tmp_path: Path) -> None:
+    with (
+        Relay(node.http_port) as relay,
+        locked(node, tmp_path, "--ttl", "3s", "--server", f"127.0.0.1:{relay.port}") as job,
+    ):
+        relay.is_cut = True
+        wait_for(lambda: not is_held(node), "the lock expires")
+        assert not any(each.is_running() for each in [job.first, *job.descendants])
+        assert job.cloudctl.wait(START_LIMIT_S) == 4
 
 
 def test_none_outlives_a_killed_cloudctl(node: Node, tmp_path: Path) -> None:

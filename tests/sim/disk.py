@@ -21,6 +21,8 @@ class Disk:
         """Duration of a sync."""
         self.damaged_paths: set[str] = set()
         """The files that :meth:`rot` has changed."""
+        self.has_hidden_damage = False
+        """Whether a file was deleted or changed under the running process. The next may refuse to start."""
         self._operations_until_crash: int | None = None
         self.files.before_step = self._before_step
 
@@ -65,11 +67,14 @@ class Disk:
 
     def is_synced(self, path: str, size: int | None = None) -> bool:
         """Return whether a file, or its first ``size`` bytes, would survive any power loss."""
+        if self.has_hidden_damage and not self.files.has(path):
+            return True  # The node has a second to notice that; see ``deleted_file``.
         return self.files.is_synced(path, size)
 
     def _replace(self, files: MemoryFiles) -> None:
         self.files.before_step = None
         self._operations_until_crash = None
+        self.has_hidden_damage = False
         self.files = files
         files.before_step = self._before_step
 

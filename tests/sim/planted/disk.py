@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.node.driver import Driver
-from minicloud.raft.entries import HardState
+from minicloud.raft.entries import EntryKind, HardState
 from minicloud.storage import folder, hard_state, log, log_reader, segment, whole_files
 from minicloud.storage.errors import Damaged, DiskUnavailable
 from minicloud.storage.log import Log
@@ -144,3 +144,16 @@ def truncation_not_on_disk(patcher: Patcher) -> None:
         original(storage, [entry for entry in entries if entry.index >= storage._log.next_index])
 
     patcher.set(Storage, "append", append)
+
+
+@bug("A starting node overlooks the last entry of its log.", needs_kind="blackout")
+def restart_drops_an_entry(patcher: Patcher) -> None:
+    original = folder.FoundFolder.entries.fget
+
+    def entries(found):
+        read = original(found)
+        covered_index = 0 if found.snapshot is None else found.snapshot.meta.index
+        is_write = read and read[-1].kind is EntryKind.COMMAND and read[-1].index > covered_index
+        return read[:-1] if is_write else read
+
+    patcher.set(folder.FoundFolder, "entries", property(entries))

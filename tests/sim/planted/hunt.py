@@ -11,10 +11,15 @@ from typing import Any
 
 from attrs import frozen
 
+from tests.sim.fault_kinds.files import FILE_FAULTS
+from tests.sim.file_damage import with_file_damage
 from tests.sim.plan import Plan, draw_plan
 from tests.sim.planted.patcher import PlantedBug
+from tests.sim.planted.promises import REQUIRED_CHECKS
 from tests.sim.planted.table import BUGS, CAUGHT
+from tests.sim.programs.fleet import ORDERING_PROGRAMS
 from tests.sim.programs.lasting_plan import draw_lasting_plan
+from tests.sim.programs.ordering_plan import with_ordering_programs
 from tests.sim.programs.plan import draw_programs_plan
 from tests.sim.run import run_plan
 
@@ -65,6 +70,10 @@ def plan_for(bug: PlantedBug, seed: int, nodes: Sequence[int] = (3, 5)) -> Plan:
     """Return the plan of a seed, of the kind that can catch a bug."""
     if bug.needs_lasting_fault:
         return draw_lasting_plan(seed, (3,))
+    if bug.needs_kind in FILE_FAULTS:
+        return with_file_damage(draw_plan(seed, nodes))
+    if bug.needs_kind in ORDERING_PROGRAMS:
+        return with_ordering_programs(draw_programs_plan(seed, (3,)))
     if bug.needs_programs:
         return draw_programs_plan(seed, (3,))
     return draw_plan(seed, nodes, all_operations=bug.needs_all_operations)
@@ -108,4 +117,4 @@ def hunt_by_name(name: str, seeds: int, known_first: bool) -> tuple[str, Catch |
     if known_first and name in CAUGHT:
         known_seed, _ = CAUGHT[name]
         order.sort(key=lambda seed: seed != known_seed)
-    return name, hunt(BUGS[name], order)
+    return name, hunt(BUGS[name], order, check=REQUIRED_CHECKS.get(name, ""))

@@ -6,9 +6,13 @@ import functools
 
 from msgspec.structs import replace
 
+from minicloud.kv import keyspace
 from minicloud.kv.builder import StoreBuilder
-from minicloud.kv.leases import Leases
+from minicloud.kv.leases import Lease, Leases
+from minicloud.kv.queues import Queues
+from minicloud.kv.records import extras_of
 from minicloud.kv.store import Store
+from minicloud.kv.tokens import Token
 from minicloud.node.waiters import Waiters
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
@@ -35,11 +39,15 @@ def renewed_leases_expire(patcher: Patcher) -> None:
 
 @bug("A lease expires after half of its TTL.")
 def leases_expire_early(patcher: Patcher) -> None:
+    _halve_ttls(patcher, Lease)
+
+
+def _halve_ttls(patcher: Patcher, kind: type) -> None:
     original = Store.timed
 
     def timed(self, name):
         found = original(self, name)
-        return replace(found, ttl_ms=found.ttl_ms // 2) if hasattr(found, "session") else found
+        return replace(found, ttl_ms=found.ttl_ms // 2) if isinstance(found, kind) else found
 
     patcher.set(Store, "timed", timed)
 
@@ -96,3 +104,19 @@ def failed_steps_change_keys(patcher: Patcher) -> None:
         return outcome
 
     patcher.set(Store, "_take_steps", take_steps)
+
+
+@bug("A token expires after half of its TTL.", needs_kind="token")
+def tokens_expire_early(patcher: Patcher) -> None:
+    _halve_ttls(patcher, Token)
+
+
+@bug("The fence of a session still holds when the session has released its key.", needs_kind="session")
+def fence_outlives_its_session(patcher: Patcher) -> None:
+    original = keyspace.fence_of
+    patcher.set(keyspace, "fence_of", lambda record: extras_of(record).held_since or original(record))
+
+
+@bug("A free lock goes to the waiter that came last.", needs_kind="waiter")
+def newest_waiter_comes_first(patcher: Patcher) -> None:
+    patcher.set(Queues, "first", lambda queues, key: next(reversed(queues.tickets(key)), None))

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 
 from minicloud.kv import keyspace
 from minicloud.kv.builder import StoreBuilder
+from minicloud.kv.commands import ALWAYS, Put
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import DeleteDone, PutDone
 from minicloud.kv.ranges import KeyRange
@@ -34,6 +35,26 @@ def revisions_not_compared(patcher: Patcher) -> None:
         return wanted is None or wanted == (revision is not None)
 
     patcher.set(keyspace, "_holds", holds)
+
+
+@bug("A condition is checked when its write is proposed, so another write can come in between.")
+def condition_checked_before_the_log(patcher: Patcher) -> None:
+    original = Node.propose
+    put_or_delete = keyspace.Keyspace._put_or_delete
+    passed = set()
+
+    def propose(node, command, *others, **options):
+        if isinstance(command, Put):
+            record = node.store.get(command.key)
+            if keyspace._holds(command.precondition, record and record.revision):
+                passed.add(command)
+        return original(node, command, *others, **options)
+
+    def write(self, revision, command):
+        return put_or_delete(self, revision, replace(command, precondition=ALWAYS) if command in passed else command)
+
+    patcher.set(Node, "propose", propose)
+    patcher.set(keyspace.Keyspace, "_put_or_delete", write)
 
 
 @bug("A condition is compared with the revision that created the key.")

@@ -15,6 +15,7 @@ from minicloud.raft.table import REACTIONS
 from tests.sim.plan import Fault, Plan
 from tests.sim.planted.hunt import hunt, plan_for, violation_of
 from tests.sim.planted.patcher import PlantedBug
+from tests.sim.planted.promises import REQUIRED_CHECKS
 from tests.sim.planted.table import BUGS, CAUGHT, RARE
 from tests.sim.run import run_plan
 from tests.sim.settings import SimSettings
@@ -73,7 +74,7 @@ def _changed(before: dict[tuple[str, str], object], after: dict[tuple[str, str],
 
 def test_the_table_has_all_bugs():
     assert len(BUGS) >= 36
-    assert list(CAUGHT) == [name for name in BUGS if name not in RARE]
+    assert list(CAUGHT) == [name for name in BUGS if name not in RARE or name in REQUIRED_CHECKS]
     assert all(bug.name == name and bug.what.endswith(".") for name, bug in BUGS.items())
 
 
@@ -122,9 +123,8 @@ def test_a_rare_bug_is_caught_by_its_scenario(name):
 @pytest.mark.parametrize("name", QUICK)
 def test_a_quick_bug_is_caught(name):
     seed, invariant = CAUGHT[name]
-    catch = hunt(BUGS[name], range(seed, seed + NEARBY_SEEDS))
+    catch = hunt(BUGS[name], range(seed, seed + NEARBY_SEEDS), check=invariant)
     assert catch is not None
-    assert catch.invariant == invariant
     assert violation_of(plan_for(BUGS[name], catch.seed)) == ("", "")
 
 

@@ -29,6 +29,10 @@ program, most later results of that run are not compared.
 ``consul``          programs that speak Consul's API
 ``together``        a program whose writes a follower forwards in a batch
 ``patient``         a program without a timeout of its own
+``late``            programs whose first attempt arrives after a refusal or a release
+``idempotency``     programs that choose their own Idempotency-Key
+``queueing``        a program whose tasks wait for one lock
+``ordering_plan``   adds the programs of these three modules to a plan
 ``observing``       a program that runs ``top``
 ``forwarding``      checks that no forwarded request waits for a former leader
 ``leaderless``      checks that a node that has lost its leader lets its clients go

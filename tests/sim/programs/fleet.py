@@ -14,12 +14,15 @@ from tests.sim.programs import (
     following,
     history,
     holding,
+    idempotency,
     keys,
+    late,
     merging,
     newcomers,
     observing,
     paging,
     patient,
+    queueing,
     reading,
     reviewing,
     revoking,
@@ -123,7 +126,17 @@ PROGRAMS = FOLLOWERS | _by_name(
 LASTING_PROGRAMS = _by_name(newcomers.newcomer, newcomers.mirror_on_each_node, rivals.take_turn)
 """The programs that only runs with a lasting fault have."""
 
-ALL_PROGRAMS = PROGRAMS | LASTING_PROGRAMS
+ORDERING_PROGRAMS = _by_name(
+    late.refused_move,
+    late.refused_lock,
+    late.released_lock,
+    idempotency.share_a_key,
+    idempotency.use_up_a_key,
+    queueing.queue_for_lock,
+)
+"""The programs that bring about a rare order of requests."""
+
+ALL_PROGRAMS = PROGRAMS | LASTING_PROGRAMS | ORDERING_PROGRAMS
 
 NEED_TOKENS = [kind for kind, function in PROGRAMS.items() if function.__module__ == tokens.__name__]
 
@@ -212,7 +225,12 @@ class Fleet:
         """Start the program that a plan asks for."""
         host = self.host_for(request.pick)
         function = ALL_PROGRAMS[request.kind]
-        sends_with_treq = function.__module__ in (consul.__name__, together.__name__, patient.__name__)
+        sends_with_treq = function.__module__ in (
+            consul.__name__,
+            idempotency.__name__,
+            together.__name__,
+            patient.__name__,
+        )
         on_asyncio = host.uses_asyncio and not sends_with_treq
         self.launch(Program(self, host, request, on_asyncio), request.kind)
 

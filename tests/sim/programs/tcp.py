@@ -9,7 +9,8 @@ closes its connection to the node without a reset.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from math import inf
 from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
@@ -31,6 +32,9 @@ BALANCER = "balancer"
 
 RETRY_S = 0.2
 """Pause before bytes are sent again that met a cut or a full buffer."""
+
+PROXY_GIVES_UP_S = 0.01
+"""When the client of a delayed request loses its connection. It has written the body by then."""
 
 SPLIT_SHARE = 0.1
 """Share of the deliveries that bring only a part of what was sent."""
@@ -63,6 +67,17 @@ class Tcp:
         """For each machine behind a slow link: how fast each of its connections receives."""
         self.on_write: Callable[[End, bytes], object] | None = None
         """Is shown all bytes before they are sent."""
+        self.delayed: dict[tuple[str, bytes], End | None] = {}
+        """By the arguments of ``delaying``: the end that has sent the request, once there is one."""
+
+    @contextmanager
+    def delaying(self, host: str, mark: bytes) -> Iterator[None]:
+        """Keep a host's next request that contains ``mark`` in a proxy's kernel, until the block ends."""
+        self.delayed[host, mark] = None
+        try:
+            yield
+        finally:
+            del self.delayed[host, mark]
 
     def delay(self) -> float:
         """Return a random time that bytes travel, in seconds."""
@@ -189,7 +204,7 @@ class End:
         other = self.other
         if not self._unsent and self._last_word is None:
             return
-        if not self._tcp.reaches(self.host, other.host):
+        if self in self._tcp.delayed.values() or not self._tcp.reaches(self.host, other.host):
             if not self._is_aborted:  # A reset is sent only once.
                 self._send(RETRY_S)
         elif not other.is_open:
@@ -247,7 +262,8 @@ class End:
 
     @property
     def _is_behind_proxy(self) -> bool:
-        return self._world.settings.has_proxy and self.host not in self._world.machines
+        has_proxy = self._world.settings.has_proxy or self._is_abandoned
+        return has_proxy and self.host not in self._world.machines
 
     def _abandon(self) -> None:
         """Close this end, but keep sending. A node serves a half-closed connection, so it notices nothing before it responds."""
@@ -276,6 +292,10 @@ class End:
         self._on_write(data)
         if self._tcp.on_write is not None:
             self._tcp.on_write(self, data)
+        for (host, mark), end in self._tcp.delayed.items():
+            if end is None and host == self.host and mark in data:
+                self._tcp.delayed[host, mark] = self
+                self._world.clock.call_in(PROXY_GIVES_UP_S, self._abandon)
         self._unsent += data
         self._send()
         if len(self._unsent) > self._tcp.buffer_bytes and self._producer is not None and not self._is_full:

@@ -1,0 +1,217 @@
+"""Damage to single files of a data folder, and the checks that the node notices it."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING
+
+from minicloud.storage.hard_state import HARD_STATE_FILE
+from minicloud.storage.identity import IDENTITY_FILE
+from minicloud.storage.snapshots import snapshot_path
+from tests.sim.fault_kinds.targets import Undo, not_injected, target_of
+
+if TYPE_CHECKING:
+    from tests.sim.plan import Fault
+    from tests.sim.process import Process
+    from tests.sim.run import Run
+
+NOTICED_AT_START = "a starting node notices damage"
+DELETION_NOTICED = "a node without its files acknowledges nothing"
+ROT_NOTICED = "verification finds damage"
+
+NOTICE_S = 1.0
+"""For how long a node may acknowledge writes after a deletion, according to the manual."""
+
+LOOK_S = 0.05
+
+HEADER_BYTES = 24
+"""No fault changes the beginning of a file. With another version number there, the file is not
+damaged, but from a later release."""
+
+
+def _needed_files(process: Process) -> dict[str, int]:
+    """Return the files in use, each with the number of its bytes that are known to be synced."""
+    storage = process.storage
+    sizes = {segment.path: segment.size for segment in storage._log.segments}
+    sizes[_newest_segment(process)] = min(storage._log._proven, storage._log.durable_bytes)
+    if storage.snapshot is not None:
+        sizes[snapshot_path(storage.snapshot)] = storage.snapshot_bytes
+    for path in (HARD_STATE_FILE, IDENTITY_FILE):
+        sizes[path] = len(process.disk.files.content(path)) if process.disk.files.has(path) else 0
+    return sizes
+
+
+def _newest_segment(process: Process) -> str:
+    return process.storage._log.segments[-1].path
+
+
+def _may_damage(run: Run, process: Process | None) -> bool:
+    """The manual exempts a node with a full disk, which cannot record how far its log reaches."""
+    return process is not None and process.disk.files.capacity is None and run.may_lose_data(process)
+
+
+# While the node is down
+
+
+def changed_file(run: Run, fault: Fault) -> Undo:
+    """Flip a synced bit. The node must refuse its folder."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    random = Random(fault.amount)
+    path, size = random.choice(list(_needed_files(process).items()))
+    _end(run, process, is_clean=random.random() < 0.5)
+    # The identity is JSON, and has its version number in its first half.
+    first = size * 3 // 4 if path == IDENTITY_FILE else HEADER_BYTES
+    process.disk.files.flip(path, random.randrange(first, size), 1 << random.randrange(8))
+    if _start_damaged(run, process, path) is not None:
+        run.world.violated(NOTICED_AT_START, f"{process.node_id} starts with a flipped bit in {path}")
+    return None
+
+
+def truncated_file(run: Run, fault: Fault) -> Undo:
+    """Cut off the end of a file. After a crash, the manual exempts the end of the log."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    random = Random(fault.amount)
+    path = random.choice([*_needed_files(process), _newest_segment(process)])
+    _end(run, process, is_clean=path == _newest_segment(process) or random.random() < 0.5)
+    content = process.disk.files.content(path).rstrip(b"\0")
+    process.disk.files.put(path, content[: random.randrange(len(content))])
+    _check_start(run, process, path)
+    return None
+
+
+def missing_file(run: Run, fault: Fault) -> Undo:
+    """Delete a file. After a crash, the manual exempts the end of the log."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    random = Random(fault.amount)
+    path = random.choice(list(_needed_files(process)))
+    _end(run, process, is_clean=path == _newest_segment(process) or random.random() < 0.5)
+    process.disk.files.lose(path)
+    _check_start(run, process, path)
+    return None
+
+
+def outdated_file(run: Run, fault: Fault) -> Undo:
+    """Copy the vote or the newest segment. Later, stop the node cleanly, and put the copy back."""
+    original = target_of(run, fault)
+    if not _may_damage(run, original):
+        return not_injected
+    path = HARD_STATE_FILE if fault.amount < 0.5 else _newest_segment(original)
+    content = original.disk.files.content(path)
+    instance_id = original.instance_id
+
+    def put_back() -> None:
+        process = original.machine.process
+        if _may_damage(run, process) and process.instance_id == instance_id and path in _needed_files(process):
+            _end(run, process, is_clean=True)
+            process.disk.files.put(path, content)
+            _check_start(run, process, path)
+
+    return put_back
+
+
+def _end(run: Run, process: Process, *, is_clean: bool) -> None:
+    if is_clean:
+        process.disk.heal()
+        process.node.stop()
+        process.storage.close()
+    run.world.kill(process.node_id)
+
+
+def _start_damaged(run: Run, ended: Process, path: str) -> Process | None:
+    run.world.note("has damage in", ended.node_id, path)
+    run.lose_data(ended.node_id)
+    return run.world.start(ended.node_id)
+
+
+def _check_start(run: Run, ended: Process, path: str) -> None:
+    """Start the node. It may use its folder only if nothing is lost, as if a snapshot covers the file."""
+    had = _stored_by(ended)
+    started = _start_damaged(run, ended, path)
+    if started is not None and (has := _stored_by(started)) != had:
+        run.world.violated(NOTICED_AT_START, f"despite damage in {path}, {started.name} starts with {has}, not {had}")
+
+
+def _stored_by(process: Process) -> dict[str, object]:
+    storage = process.storage
+    covered_index = 0 if storage.snapshot is None else storage.snapshot.index
+    return {
+        "identity": storage.identity,
+        "vote": storage._hard_state,
+        "next index": storage._log.next_index,
+        "has a gap": storage._log.first_index > covered_index + 1,
+    }
+
+
+# While the node runs
+
+
+def deleted_file(run: Run, fault: Fault) -> Undo:
+    """Delete a file of a running node. At the end, restart that node, as the manual says."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    world = run.world
+    disk = process.disk
+    path = Random(fault.amount).choice(list(_needed_files(process)))
+    world.note("loses", process.node_id, path)
+    disk.files.lose(path)
+    disk.has_hidden_damage = True
+    run.lose_data(process.node_id)
+
+    def progress() -> tuple[int, int]:
+        """A follower acknowledges what it has synced, and a leader what it has applied."""
+        return process.raft.log.stable_index, process.node.store.applied_index
+
+    def look(before: tuple[int, int] | None) -> None:
+        if not process.is_up or disk.files.has(path) or path not in _needed_files(process):
+            return  # A new vote or a snapshot may have replaced the file.
+        world.reached.add("deleted files")
+        if before not in (None, progress()):
+            world.violated(DELETION_NOTICED, f"without {path}, {process.name} goes from {before} to {progress()}")
+        world.clock.call_in(LOOK_S, look, progress())
+
+    world.clock.call_in(NOTICE_S, look, None)
+    return lambda: run.restart(process.node_id)
+
+
+def rotten_file(run: Run, fault: Fault) -> Undo:
+    """Flip a bit in the snapshot or the log of a running node. Its next verification must find it."""
+    process = target_of(run, fault)
+    world = run.world
+    if not world.settings.verify_interval_ms or not _may_damage(run, process):
+        return not_injected
+    random = Random(fault.amount)
+    scrubber = process.storage.scrubber
+    file = random.choice(scrubber.files_in_use())
+    world.note("has rot in", process.node_id, file.path)
+    process.disk.rot(file.path, random.randrange(HEADER_BYTES, _needed_files(process)[file.path]))
+    process.disk.has_hidden_damage = True
+    run.lose_data(process.node_id)
+    applied_index = process.node.store.applied_index
+
+    def look() -> None:
+        if not process.is_up or not any(each is file for each in scrubber.files_in_use()):
+            return
+        status = process.node.status()
+        if file.path in status.damaged_files:
+            world.reached.add("rotten files")
+        elif any(result.index > applied_index for result in status.verifications):
+            world.violated(ROT_NOTICED, f"{process.name} has verified its files, and does not report {file.path}")
+        else:
+            world.clock.call_in(LOOK_S, look)
+
+    look()
+    return None
+
+
+FILE_FAULTS = {
+    function.__name__: function
+    for function in (changed_file, truncated_file, missing_file, outdated_file, deleted_file, rotten_file)
+}
+"""By name. Seeds depend on the order."""

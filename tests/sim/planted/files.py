@@ -1,0 +1,45 @@
+"""Bugs that let the damage of a file go unnoticed."""
+
+from __future__ import annotations
+
+from minicloud.node.disk_trouble import DiskTrouble
+from minicloud.raft.entries import HardState
+from minicloud.storage import extent, folder, frames
+from minicloud.storage.hard_state import HARD_STATE_FILE
+from minicloud.storage.scrub import Scrubber
+from minicloud.storage.storage import Storage
+from tests.sim.planted.patcher import Patcher, bug
+
+
+@bug("All records have the same checksum.", needs_kind="changed_file")
+def checksums_are_constant(patcher: Patcher) -> None:
+    patcher.set(frames, "checksum", lambda *parts: 1)
+
+
+@bug("A log that was cut short counts as a shorter log.", needs_kind="truncated_file")
+def end_of_the_log_not_checked(patcher: Patcher) -> None:
+    patcher.set(folder, "check_extent", lambda *found: None)
+
+
+@bug("A folder without its identity or its vote counts as a new one.", needs_kind="missing_file")
+def incomplete_folder_counts_as_new(patcher: Patcher) -> None:
+    original = folder.read_hard_state
+    patcher.set(folder, "_check_unused", lambda files: None)
+    patcher.set(folder, "read_hard_state", lambda files: original(files) if files.has(HARD_STATE_FILE) else HardState())
+    outdated_vote_is_accepted.plant(patcher)
+
+
+@bug("The term and the vote are not compared with the other files.", needs_kind="outdated_file")
+def outdated_vote_is_accepted(patcher: Patcher) -> None:
+    patcher.set(extent, "_check_cluster", lambda *found: None)
+    patcher.set(Storage, "check_term", lambda storage: None)
+
+
+@bug("A running node never looks whether its files still exist.", needs_kind="deleted_file")
+def folder_not_checked(patcher: Patcher) -> None:
+    patcher.set(DiskTrouble, "check_folder", lambda trouble: None)
+
+
+@bug("A verification does not read the files.", needs_kind="rotten_file")
+def files_not_read_again(patcher: Patcher) -> None:
+    patcher.set(Scrubber, "check", lambda scrubber, file: iter(()))
