@@ -42,7 +42,8 @@ if TYPE_CHECKING:
     from tests.sim.world import World
 
 LOOK_S = 0.05
-"""How often the nodes are looked at. Faults also announce themselves, so a shorter one is noticed, too."""
+"""How often the nodes are looked at, unless their ticks are longer. Faults also announce
+themselves, so a shorter one is noticed, too."""
 
 SETTLE_S = 0.5
 """Time for a new leader to commit its first entry, and for the bytes that a cut has delayed."""
@@ -203,7 +204,7 @@ class Health:
         self._look()
         leader = self._world.leader
         self._committed = 0 if leader is None else leader.raft.commit_index
-        self._world.clock.call_in(LOOK_S, self._keep_looking)
+        self._world.clock.call_in(max(LOOK_S, self._world.settings.tick_ms / 1000), self._keep_looking)
 
     def _look(self) -> None:
         if any(process.node._pauses.has_just_ended(only_long=False) for process in self._world.up):

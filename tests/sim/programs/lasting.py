@@ -60,6 +60,12 @@ def cut_one_link(run: Run, fault: Fault) -> Undo:
     return _lasting(run, nodes, _cut(run, fault, nodes, [other]))
 
 
+def hide_minority(run: Run, fault: Fault) -> Undo:
+    """Cut a minority off from all hosts, but not from the other nodes. It may go on leading."""
+    nodes = _minority(run, fault)
+    return _lasting(run, nodes, _cut(run, fault, nodes, [host.node_id for host in run.fleet.hosts]))
+
+
 def _minority(run: Run, fault: Fault) -> list[str]:
     """Return the fault's target, and perhaps further nodes. Empty unless all nodes run."""
     world = run.world
@@ -103,6 +109,7 @@ def _lasting(run: Run, nodes: list[str], undo: Callable[[], object]) -> Undo:
 
 
 LASTING_FAULTS: dict[str, Callable[[Run, Fault], Undo]] = {
-    function.__name__: function for function in (lose_minority, freeze_minority, cut_minority, cut_site, cut_one_link)
+    function.__name__: function
+    for function in (lose_minority, freeze_minority, cut_minority, cut_site, cut_one_link, hide_minority)
 }
 """By name. Seeds depend on the order."""

@@ -20,12 +20,12 @@ MIN_VOTERS = 3
 
 SHORTEST_S = 20.0
 LONGEST_S = 180.0
-"""How long the fault lasts. Half of them last for less than a minute."""
+"""How long the fault lasts. Half of them last for less than 35 s, because time is costly."""
 
-BEGINS_S = 6.0
+BEGINS_S = 5.0
 """When the fault begins."""
 
-TIMERS = {"tick_ms": 50, "heartbeat_ms": 200, "election_timeout_ms": (500, 1000)}
+TIMERS = {"tick_ms": 100, "heartbeat_ms": 200, "election_timeout_ms": (500, 1000)}
 """The shipped election timeouts, with fewer ticks and heartbeats."""
 
 SHORT_FAULTS = ("kill", "power", "stop", "end_gracefully", "transfer", "reset_links", "isolate", "answers_lost")
@@ -55,7 +55,7 @@ def draw_lasting_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence[
         at_s=BEGINS_S,
         kind=random.choice([*LASTING_FAULTS, "cut_minority", "cut_site"]),
         pick=random.random(),
-        for_s=SHORTEST_S * (LONGEST_S / SHORTEST_S) ** random.random(),
+        for_s=SHORTEST_S * (LONGEST_S / SHORTEST_S) ** (random.random() ** 2),
         amount=random.random(),
     )
     length_s = BEGINS_S + lasting.for_s
@@ -63,6 +63,7 @@ def draw_lasting_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence[
     requests = [
         request if request.kind in FOLLOWERS else evolve(request, at_s=request.at_s / short.length_s * length_s)
         for request in short.requests
+        if request.kind != "mirror"  # Each node gets one anyway.
     ]
     requests += programs_around(random, lasting)
     faults.sort(key=lambda fault: fault.at_s)

@@ -17,7 +17,7 @@ from tests.sim.faults import FAULTS
 from tests.sim.kept import load, to_json
 from tests.sim.plan import Fault, Plan, Request
 from tests.sim.programs.faults import PROGRAM_FAULTS, PROXY_FAULTS
-from tests.sim.programs.fleet import PROGRAMS
+from tests.sim.programs.fleet import ALL_PROGRAMS, PROGRAMS
 from tests.sim.programs.plan import LAG_S, QUICK_TIMERS, SLOW_TIMERS, copying_burst
 from tests.sim.run import run_plan
 from tests.sim.scenarios import calling
@@ -114,7 +114,7 @@ def test_copies_stay_true_if_keys_change_between_the_steps_of_their_search(monke
 
 def test_seeds_draw_every_program_and_every_fault():
     plans = [CAMPAIGN.plan(seed) for seed in range(50)]
-    assert {each.kind for plan in plans for each in plan.requests} == set(PROGRAMS)
+    assert {each.kind for plan in plans for each in plan.requests} == set(ALL_PROGRAMS)
     faults = [fault for plan in plans for fault in plan.faults]
     assert {fault.kind for fault in faults} >= {*PROGRAM_FAULTS, *PROXY_FAULTS, "end_gracefully", "tight_disks"}
     assert any(fault.kind == "lagging_follower" and fault.for_s == LAG_S for fault in faults)
