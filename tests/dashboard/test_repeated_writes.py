@@ -155,3 +155,45 @@ async def test_a_cluster_that_is_too_old_for_an_idempotency_key_gets_none(browse
         window.fetch = (path, options) => (options.headers["Idempotency-Key"] ? refusal() : real(path, options));
     })()""")
     await KeysPage(page).create("shop/new", "value")
+
+
+SUSPENDED = "Response.json({code: 'suspended', retryable: true}, {status: 503})"
+PARTLY_DONE = "Response.json({code: 'suspended', retryable: true, revisions: [7]}, {status: 503})"
+PROXY_TIMEOUT = "new Response('', {status: 504})"
+RATE_LIMIT = "new Response('', {status: 429})"
+
+
+@pytest.mark.parametrize(
+    ("responses", "methods", "outcome"),
+    [
+        pytest.param([SUSPENDED] * 2, ["PUT"] * 3, "saved", id="short pause"),
+        pytest.param([SUSPENDED] * 5, ["PUT"] * 5 + ["POST"], "refused", id="lasting suspension"),
+        pytest.param([OVERLOADED], ["PUT", "POST"], "refused", id="other refusal"),
+        pytest.param([PARTLY_DONE], ["PUT"], "unknown", id="partly done"),
+        pytest.param([PROXY_TIMEOUT], ["PUT"], "unknown", id="unknown outcome"),
+        pytest.param([SUSPENDED, PROXY_TIMEOUT], ["PUT"] * 2, "unknown", id="unknown outcome of a repeat"),
+        pytest.param([SUSPENDED, RATE_LIMIT, RATE_LIMIT], ["PUT", "PUT", "POST"], "unknown", id="proxy refuses"),
+    ],
+)
+@pytest_twisted.ensureDeferred
+async def test_a_write_is_repeated_with_its_key_only_while_the_node_is_suspended(
+    browser: Browser, node: Node, responses: list[str], methods: list[str], outcome: str
+) -> None:
+    page = (await open_keys(browser, node)).page
+    result = await page.evaluate(f"""(async () => {{
+        const api = await import("./static/api.js");
+        const real = window.fetch;
+        const responses = [{", ".join(responses)}];
+        window.writes = [];
+        performance.now = () => 1000 * writes.length; // Each attempt seems to take a second.
+        window.fetch = (path, options) => {{
+            if (!options.method) return real(path, options);
+            writes.push(options);
+            return responses.shift() ?? real(path, options);
+        }};
+        const failed = (error) => (api.isOutcomeUnknown(error) ? "unknown" : "refused");
+        return api.putKey("shop/new", "value", null, {{}}).then(() => "saved", failed);
+    }})()""")
+    assert result == outcome
+    assert await page.evaluate("writes.map(({method}) => method)") == methods
+    assert await page.evaluate("new Set(writes.map(({headers}) => headers['Idempotency-Key'])).size") == 1
