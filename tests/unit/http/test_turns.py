@@ -7,7 +7,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
 from minicloud.http.limits import FEED_BYTES, TURN_BUDGET_S
-from minicloud.http.messages import LazyResponse, Response
+from minicloud.http.messages import LazyResponse, Response, StreamedResponse
+from minicloud.http.output import PieceSender
 from minicloud.http.turns import TurnBudget
 from tests.support.memory_http import encode_request
 
@@ -69,6 +70,30 @@ def test_the_longest_wait_is_that_of_the_oldest_work_in_either_queue(order):
     clock.advance(1)
     assert turns.take_longest_wait_s() == 4, "work counts even if its turn has come just before the tick"
     assert turns.take_longest_wait_s() == 0
+
+
+@pytest.mark.parametrize("piece_s", [BUILDING_S, 2 * TURN_BUDGET_S])
+@pytest.mark.parametrize(
+    ("downloads", "requests", "is_queue"), [(1, 0, False), (1, 2, False), (1, 10, True), (8, 0, True)]
+)
+def test_the_pauses_of_a_download_are_no_queue_but_hide_none(busy, piece_s, downloads, requests, is_queue):
+    def pieces():
+        while True:
+            busy.clock.rightNow += piece_s
+            yield b""
+
+    busy.echo.routes[b"/backup"] = lambda _: StreamedResponse(200, begin=lambda stream: PieceSender(pieces(), stream))
+    for _ in range(downloads):
+        busy.connect().request("GET", "/backup")
+    sync_s = 0.008
+    waits_s = []
+    for _ in range(4):
+        busy.turn()
+        for _ in range(requests):
+            busy.connect().request("GET", "/slow")
+        busy.clock.rightNow += sync_s
+        waits_s.append(busy.server.turns.take_longest_wait_s())
+    assert waits_s[-1] >= sync_s if is_queue else not any(waits_s)
 
 
 def test_a_client_gets_one_slow_response_in_each_turn(busy):
