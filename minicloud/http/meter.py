@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Mapping
 from typing import Any, TypeAlias
 
-from attrs import define
+from attrs import define, frozen
 
 
 @define
@@ -25,6 +25,13 @@ class Usage:
     """The status of the response, if this piece has sent it."""
     setup_s: float = 0.0
     """The time of the TLS handshake, if this piece has begun a connection's first request."""
+
+
+@frozen
+class FailedHandshake:
+    """Takes the place of a request, for a connection that has ended during its TLS handshake."""
+
+    address: str
 
 
 Observer: TypeAlias = Callable[[Mapping[Any, Usage], float], None]

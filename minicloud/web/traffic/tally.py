@@ -15,7 +15,7 @@ from attrs import define, field
 
 from minicloud.common.limits import MAX_TOP_ADDRESSES
 from minicloud.http.messages import Request
-from minicloud.http.meter import Usage
+from minicloud.http.meter import FailedHandshake, Usage
 from minicloud.node.node import Node
 from minicloud.web.access import AccessControl
 from minicloud.web.forwarding.batches import BATCH_PATH
@@ -33,6 +33,9 @@ MAX_FOLDERS_OF_KIND = 25
 
 SHOWN_FOLDERS = 5
 """The busiest folders of a kind keep their rows. The others are merged into one."""
+
+HANDSHAKE_FAILED = 525
+"""The status under which failed TLS handshakes are counted. Clients accept only a number there."""
 
 
 class TopRowDocument(msgspec.Struct, kw_only=True):
@@ -53,7 +56,9 @@ class TopRowDocument(msgspec.Struct, kw_only=True):
     bytes: int
     """The size of the bodies, in both directions."""
     failed: dict[str, int]
-    """The number of errors and redirects, by status. 499 means that the client had left."""
+    """The number of errors and redirects, by status. 499 means that the client had left, and 525
+    that its TLS handshake has failed.
+    """
     open: int
     """How many requests and streams were in progress at the end."""
 
@@ -112,9 +117,14 @@ class Tally:
         """The rows of each kind by folder. None stands for all folders beyond the limits."""
         self._row_count = 0
 
-    def add_work(self, served: Mapping[Request, Usage], seconds: float) -> None:
+    def add_work(self, served: Mapping[Request | FailedHandshake, Usage], seconds: float) -> None:
         """Count a piece of work (implements ``Observer``). Its requests share its time equally."""
-        shown = [request for request in served if not self._is_hidden(request)]
+        shown = []
+        for each, usage in served.items():
+            if isinstance(each, FailedHandshake):
+                self._add_failed_handshake(each.address, usage.setup_s)
+            elif not self._is_hidden(each):
+                shown.append(each)
         for request in shown:
             usage = served[request]
             share_s = seconds / len(shown) + usage.setup_s
@@ -128,6 +138,14 @@ class Tally:
                 row.requests += 1
             if usage.status >= 300 and usage.status != 304:
                 row.failed[usage.status] += 1
+
+    def _add_failed_handshake(self, address: str, busy_s: float) -> None:
+        rows = self._rows[_Kind(token=None, pattern="(failed TLS handshake)", is_forwarded=False)]
+        row = rows.setdefault(None, _Row(is_forwarded=False, key=""))
+        row.busy_s += busy_s
+        row.add_address(address, busy_s)
+        row.requests += 1
+        row.failed[HANDSHAKE_FAILED] += 1
 
     def add_open(self, request: Request) -> None:
         """Count a request that is still in progress."""

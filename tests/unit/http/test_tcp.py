@@ -13,6 +13,7 @@ from twisted.internet.threads import deferToThread
 from minicloud.config.settings import TlsSettings
 from minicloud.http import limits
 from minicloud.http.messages import Response, StreamedResponse
+from minicloud.http.meter import FailedHandshake
 from minicloud.service.https import server_tls
 from tests.support.certificates import Authority
 from tests.support.http_port import LARGE, Port
@@ -86,6 +87,27 @@ async def test_the_meter_charges_a_handshake_to_the_first_request(port):
         client.sendall(encode_request("GET", "/first") + encode_request("GET", "/second", {"Connection": "close"}))
         await deferToThread(read_all, client)
     assert charged == ([b"/first"] if isinstance(client, ssl.SSLSocket) else [])
+
+
+@pytest.mark.parametrize("port", ["tls"], indirect=True)
+@pytest.mark.parametrize(("kind", "failures"), [("distrustful", 1), ("cut off", 1), ("silent", 0), ("trusting", 0)])
+@pytest_twisted.ensureDeferred
+async def test_the_meter_reports_a_handshake_that_was_begun_but_has_failed(port, kind, failures):
+    reported = []
+    port.server.meter.observers.append(lambda served, _seconds: reported.extend(served))
+    with socket.create_connection(port.address, timeout=20) as client:
+        await until(lambda: port.server.connections, "the connection is open")
+        (connection,) = port.server.connections
+        if kind == "distrustful":
+            with pytest.raises(ssl.SSLCertVerificationError):
+                await deferToThread(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_socket, client, server_hostname="a")
+        elif kind == "cut off":
+            client.sendall(b"\x16\x03")
+        elif kind == "trusting":
+            with await deferToThread(port.wrap, client):
+                await until(lambda: connection.phase is not limits.Phase.HANDSHAKE, "the handshake is complete")
+    await until(lambda: not port.server.connections, "the connection is closed")
+    assert reported == [FailedHandshake("127.0.0.1")] * failures
 
 
 @pytest_twisted.ensureDeferred

@@ -82,6 +82,12 @@ def test_a_narrow_terminal_has_each_request_below_its_row(network, cloudctl, ter
     assert terminal.getvalue().splitlines()[1:] == lines
 
 
+@pytest.mark.parametrize(("options", "lines"), [((), 1), (("-o", "plain"), 0), (("-o", "json"), 0)])
+def test_the_table_on_a_terminal_explains_busy(network, cloudctl, terminal, options, lines):
+    serve(network, n1=counts("n1", {}))
+    assert cloudctl("top", *options, on=terminal).err.count("'busy' leaves out consensus") == lines
+
+
 def test_members_that_have_not_counted_are_named(network, cloudctl):
     serve(network, n1=counts("n1"), old=problem(404, "unknown_path"), down=None, frozen=silence, moved=counts("n1"))
     done = cloudctl("top", "--for", "1s", "--timeout", "1s")

@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 
+from minicloud.http.meter import FailedHandshake
 from minicloud.web.routes import top
 from minicloud.web.traffic import tally
 from tests.support.memory_http import Connection
@@ -58,6 +59,15 @@ def test_only_the_requests_during_the_wait_are_counted(world):
         }
     ]
     assert meter_of(world).observers == []
+
+
+def test_failed_handshakes_share_a_row_with_a_numeric_status(world):
+    with counting(world) as rows:
+        for address in ("10.0.0.5", "10.0.0.7", "10.0.0.7"):
+            meter_of(world).note(FailedHandshake(address), setup_s=2)
+    (row,) = rows
+    assert (row["request"], row["addresses"]) == ("(failed TLS handshake)", ["10.0.0.7", "10.0.0.5"])
+    assert (row["busy_seconds"], row["requests"], row["failed"]) == (6, 3, {"525": 3})
 
 
 def test_one_costly_request_ranks_above_more_and_larger_ones(world):
