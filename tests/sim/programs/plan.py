@@ -235,7 +235,8 @@ def copying_burst(random: Random, at_s: float) -> list[Request]:
 def revocations(random: Random, kinds: Sequence[str], at_s: float) -> tuple[Fault, list[Request]]:
     """Return programs whose tokens end at about the same time, and a fault for that moment.
 
-    Either a follower misses the ends, or the leader is lost while it commits them.
+    A follower misses the ends, or the leader is lost while it commits them. Or the leader is frozen
+    briefly, so that it commits them together with the tokens' last writes.
     """
     requests = [
         Request(at_s + random.uniform(0.0, NEAR_FAULT_S), REVOKING, "k0", (host + 0.5) / HOSTS, amount=random.random())
@@ -243,7 +244,9 @@ def revocations(random: Random, kinds: Sequence[str], at_s: float) -> tuple[Faul
     ]
     lag = Fault(at_s=at_s + LIFE_S / 2, kind="lagging_follower", pick=0.0, for_s=2 * LIFE_S, amount=random.random())
     losses = _lost_leader(random, kinds, at_s + LIFE_S + random.uniform(0.0, 2 * NEAR_FAULT_S))
-    return random.choice([lag, *losses]), requests
+    freeze = Fault(at_s=at_s + LIFE_S - NEAR_FAULT_S, kind="stop", pick=0.0, for_s=5 * NEAR_FAULT_S, amount=0.0)
+    freezes = [freeze] if freeze.kind in kinds else []
+    return random.choice([lag, *losses, *freezes]), requests
 
 
 def stuck_writes(random: Random, at_s: float) -> tuple[Fault, list[Request]]:
