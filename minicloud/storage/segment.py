@@ -58,6 +58,8 @@ LOG_VERSION = 2
 _KIND = "log"
 _PROVEN_BYTES = 4
 _NO_HEADER = bytes(HEADER_BYTES)
+_UNWRITTEN = bytes(12)
+"""Only preallocated space has this many zeros in a row. Entries are JSON, which has none."""
 _SECTOR_BYTES = 512
 """The smallest unit that a disk writes completely or not at all; larger sectors are multiples of it."""
 _HEADER_READ_BYTES = 4096
@@ -247,6 +249,12 @@ def read_older_segment(files: Files, number: int, start: int, size: int) -> Segm
     if bad is not None:
         raise Damaged(files.describe(path), content.end, bad.reason)
     return content
+
+
+def is_unfinished(files: Files, number: int, size: int) -> bool:
+    """Return whether a segment with ``size`` valid bytes was copied before they were all written."""
+    data = read_all(files, segment_path(number))[:size]
+    return len(data) < size or _UNWRITTEN in data
 
 
 def read_newest_segment(files: Files, number: int, header: SegmentHeader, start: int) -> SegmentContent:
