@@ -176,7 +176,9 @@ NAMES = {
         Setup(host=f"a.{HOST}", other=Leaf(names=("*.cluster.test",))), clients=WRONG_HOST
     ),
     "a wildcard inside a label": Row(shown(names=("k*.cluster.test",)), clients=WRONG_HOST),
-    "a final dot": Row(Setup(host=f"{HOST}."), clients=WRONG_HOST),
+    "a final dot": Row(Setup(host=f"{HOST}."), clients=YES, in_0_6=Row(Setup(host=f"{HOST}."), clients=WRONG_HOST)),
+    "a final dot in both": Row(Setup(host=f"{HOST}.", other=Leaf(names=(f"{HOST}.",))), clients=YES),
+    "a final dot and another name": Row(Setup(host=f"other.{HOST}."), clients=WRONG_HOST),
     "an international name": Row(
         Setup(host="xn--strae-oqa.test", other=Leaf(names=("xn--strae-oqa.test",))), clients=YES
     ),

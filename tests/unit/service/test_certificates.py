@@ -45,6 +45,10 @@ def test_an_unusual_name_neither_spoils_the_others_nor_matches(tmp_path: Path, u
     ("name", "host", "matches"),
     [
         (x509.DNSName("KV.test"), "kv.TEST", True),
+        (x509.DNSName("kv.test"), "kv.test.", True),
+        (x509.DNSName("kv.test."), "kv.test.", True),
+        (x509.DNSName("kv.test."), "kv.test", False),
+        (x509.DNSName("*.cluster.test"), "kv.cluster.test.", True),
         (x509.DNSName("*.cluster.test"), "kv.cluster.test", True),
         (x509.DNSName("*.cluster.test"), "cluster.test", False),
         (x509.DNSName("*.cluster.test"), "a.kv.cluster.test", False),
