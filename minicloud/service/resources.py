@@ -88,7 +88,8 @@ def _folder_bytes(folder: str | Path) -> int:
             # A file may be deleted meanwhile, and the root of a volume has a lost+found that only root may read.
             with suppress(FileNotFoundError, PermissionError):
                 is_folder = item.is_dir(follow_symlinks=False)
-                size += _folder_bytes(item.path) if is_folder else item.stat(follow_symlinks=False).st_size
+                # On Windows, ``item.stat()`` can have an old size for a file that is open.
+                size += _folder_bytes(item.path) if is_folder else os.lstat(item.path).st_size
     return size
 
 

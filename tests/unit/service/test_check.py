@@ -146,3 +146,11 @@ def test_the_option_version_names_minicloud(capsys: pytest.CaptureFixture[str]) 
     with pytest.raises(SystemExit, match="0"):
         ServerOptions().parseOptions(["minicloud", "--version"])
     assert capsys.readouterr().out.startswith(f"minicloud version: {__version__}\nTwisted version: ")
+
+
+@pytest.mark.parametrize(("more", "is_warned"), [("", True), ("advertise_addr: 192.0.2.1:9001", False)])
+def test_a_loopback_address_only_for_http_gets_a_warning(more: str, is_warned: bool) -> None:
+    config = "node_id: node1\nlisten_addr: 127.0.0.1:9001\ncluster_secret: long-enough-for-a-secret\n"
+    Path("node.yaml").write_text(f"{config}raft_addr: 192.0.2.1:9011\nraft_listen_addr: 127.0.0.1:9011\n{more}")
+    status, messages = check()
+    assert (status, "advertise_addr is a loopback address" in messages) == (0, is_warned)

@@ -2,8 +2,10 @@
 
 import gc
 import mmap
+import os
 import shutil
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -55,3 +57,14 @@ def test_the_folders_that_a_rebuild_has_set_aside_are_named(tmp_path: Path) -> N
     for name in ("damaged-2", "log", "damaged-1", "damaged-notes"):
         (tmp_path / name).mkdir()
     assert read(ResourceMeter(tmp_path, float)).set_aside_folders == ["damaged-1", "damaged-2"]
+
+
+def test_an_outdated_size_in_the_listing_of_a_folder_is_not_used(tmp_path: Path, monkeypatch) -> None:
+    segment = tmp_path / "segment"
+    segment.touch()
+    (listed,) = os.scandir(tmp_path)
+    listed.stat(follow_symlinks=False)  # From now on it has the old size, as on Windows.
+    segment.write_bytes(b"x" * 1000)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", lambda folder: nullcontext([listed]))
+        assert read(ResourceMeter(tmp_path, float)).data_dir_bytes == 1000

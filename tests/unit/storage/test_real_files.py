@@ -486,3 +486,18 @@ def test_a_folder_that_cannot_be_looked_into_is_not_lost(tmp_path, monkeypatch, 
         storage.save_hard_state(HardState(2))
         (tmp_path / "data" / "hard_state").unlink()
         assert storage.detect_lost_file().endswith("hard_state")
+
+
+def test_a_mount_that_cannot_be_moved_aside_is_named(tmp_path, monkeypatch):
+    rename = Path.rename
+
+    def rename_unless_mounted(path, target):
+        if path.name == "log":
+            raise OSError(errno.EBUSY, "Device or resource busy")
+        return rename(path, target)
+
+    files = RealFiles(tmp_path / "n1")
+    open_storage(files).close()
+    monkeypatch.setattr(Path, "rename", rename_unless_mounted)
+    with pytest.raises(StorageFailed, match=r"log seems to be a mount.*Unmount it"):
+        replace_folder(files, Identity("n1", "new", "c1"))
