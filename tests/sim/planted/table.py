@@ -10,6 +10,7 @@ from tests.sim.planted import (
     files,
     forks,
     history,
+    lasting,
     leaks,
     leases,
     membership,
@@ -46,6 +47,7 @@ for _each in (
     leases,
     history,
     ordering,
+    lasting,
     programs,
 ):
     for _item in vars(_each).values():
@@ -240,6 +242,10 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "tokens_share_their_keys": (0, "an Idempotency-Key belongs to its token"),
     "empty_transaction_drops_its_key": (0, "an empty transaction uses up its Idempotency-Key"),
     "waiter_queues_anew": (0, "waiters get a lock in the order in which they came"),
+    "election_waits_for_all_voters": (52, "a healthy majority serves"),
+    "lost_leader_is_noticed_late": (26, "a node without a leader lets its clients go"),
+    "mirror_returns_to_a_cut_off_node": (26, "mirrors and watches move to a server that works"),
+    "holder_is_told_too_late": (39, "a holder gives its lock up before another gets it"),
     "retry_has_a_new_key": (0, "a write counts once"),
     "unknown_outcome_called_unavailable": (6, "a write that has failed changes nothing"),
     "refusal_is_not_sealed": (78, "a write that has failed changes nothing"),
