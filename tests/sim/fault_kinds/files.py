@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
+from minicloud.storage.errors import Damaged
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
 from minicloud.storage.snapshots import snapshot_path
+from minicloud.storage.storage import Storage
 from tests.sim.fault_kinds.targets import Undo, not_injected, target_of
 
 if TYPE_CHECKING:
@@ -64,8 +67,7 @@ def changed_file(run: Run, fault: Fault) -> Undo:
     # The identity is JSON, and has its version number in its first half.
     first = size * 3 // 4 if path == IDENTITY_FILE else HEADER_BYTES
     process.disk.files.flip(path, random.randrange(first, size), 1 << random.randrange(8))
-    if _start_damaged(run, process, path) is not None:
-        run.world.violated(NOTICED_AT_START, f"{process.node_id} starts with a flipped bit in {path}")
+    _check_start(run, process, path, may_be_harmless=False)
     return None
 
 
@@ -123,22 +125,23 @@ def _end(run: Run, process: Process, *, is_clean: bool) -> None:
     run.world.kill(process.node_id)
 
 
-def _start_damaged(run: Run, ended: Process, path: str) -> Process | None:
-    run.world.note("has damage in", ended.node_id, path)
+def _check_start(run: Run, ended: Process, path: str, *, may_be_harmless: bool = True) -> None:
+    """Check that the folder is refused, and then start the node, which has to join again.
+
+    Damage is harmless if nothing is lost, for example because a snapshot covers a missing segment.
+    """
+    world = run.world
+    world.note("has damage in", ended.node_id, path)
+    had = _stored_in(ended.storage)
+    with suppress(Damaged):
+        has = _stored_in(Storage.open(ended.disk.files.clone(), node_id=ended.node_id, new_instance_id=world.new_id))
+        if has != had or not may_be_harmless:
+            world.violated(NOTICED_AT_START, f"{ended.name} had {had}. Despite damage in {path}, it opens with {has}")
     run.lose_data(ended.node_id)
-    return run.world.start(ended.node_id)
+    world.start(ended.node_id)
 
 
-def _check_start(run: Run, ended: Process, path: str) -> None:
-    """Start the node. It may use its folder only if nothing is lost, as if a snapshot covers the file."""
-    had = _stored_by(ended)
-    started = _start_damaged(run, ended, path)
-    if started is not None and (has := _stored_by(started)) != had:
-        run.world.violated(NOTICED_AT_START, f"despite damage in {path}, {started.name} starts with {has}, not {had}")
-
-
-def _stored_by(process: Process) -> dict[str, object]:
-    storage = process.storage
+def _stored_in(storage: Storage) -> dict[str, object]:
     covered_index = 0 if storage.snapshot is None else storage.snapshot.index
     return {
         "identity": storage.identity,

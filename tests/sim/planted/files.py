@@ -4,16 +4,25 @@ from __future__ import annotations
 
 from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.raft.entries import HardState
-from minicloud.storage import extent, folder, frames
+from minicloud.storage import extent, folder, storage
+from minicloud.storage.errors import Damaged
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.scrub import Scrubber
 from minicloud.storage.storage import Storage
 from tests.sim.planted.patcher import Patcher, bug
+from tests.support.memory_files import MemoryFiles
 
 
-@bug("All records have the same checksum.", needs_kind="changed_file")
+@bug("A damaged folder counts as a new one.", needs_kind="changed_file")
 def checksums_are_constant(patcher: Patcher) -> None:
-    patcher.set(frames, "checksum", lambda *parts: 1)
+    def read_folder(files, node_id):
+        try:
+            return folder.read_folder(files, node_id)
+        except Damaged:
+            files.replace_all(MemoryFiles())
+            return None
+
+    patcher.set(storage, "read_folder", read_folder)
 
 
 @bug("A log that was cut short counts as a shorter log.", needs_kind="truncated_file")
@@ -32,7 +41,7 @@ def incomplete_folder_counts_as_new(patcher: Patcher) -> None:
 @bug("The term and the vote are not compared with the other files.", needs_kind="outdated_file")
 def outdated_vote_is_accepted(patcher: Patcher) -> None:
     patcher.set(extent, "_check_cluster", lambda *found: None)
-    patcher.set(Storage, "check_term", lambda storage: None)
+    patcher.set(Storage, "check_term", lambda opened: None)
 
 
 @bug("A running node never looks whether its files still exist.", needs_kind="deleted_file")

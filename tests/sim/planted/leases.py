@@ -111,12 +111,12 @@ def tokens_expire_early(patcher: Patcher) -> None:
     _halve_ttls(patcher, Token)
 
 
-@bug("The fence of a session still holds when the session has released its key.", needs_kind="session")
+@bug("The fence of a session still holds when the session has released its key.", needs_kind="outlive_session")
 def fence_outlives_its_session(patcher: Patcher) -> None:
     original = keyspace.fence_of
     patcher.set(keyspace, "fence_of", lambda record: extras_of(record).held_since or original(record))
 
 
-@bug("A free lock goes to the waiter that came last.", needs_kind="waiter")
+@bug("A free lock goes to the waiter that came last.", needs_kind="queue_for_lock")
 def newest_waiter_comes_first(patcher: Patcher) -> None:
     patcher.set(Queues, "first", lambda queues, key: next(reversed(queues.tickets(key)), None))

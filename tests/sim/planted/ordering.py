@@ -24,7 +24,7 @@ def refused_ticket_is_not_withdrawn(patcher: Patcher) -> None:
 
 @bug("A leader does not remember the ticket of a holder that releases its lock.", needs_kind="released_lock")
 def released_ticket_is_forgotten(patcher: Patcher) -> None:
-    patcher.set(ReleasedTickets, "add_holder", lambda tickets, key, fence: None)
+    patcher.set(ReleasedTickets, "add_holder", lambda tickets, *holder: None)
 
 
 @bug("All tokens share their Idempotency-Keys.", needs_kind="share_a_key")

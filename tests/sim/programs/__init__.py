@@ -30,7 +30,7 @@ program, most later results of that run are not compared.
 ``together``        a program whose writes a follower forwards in a batch
 ``patient``         a program without a timeout of its own
 ``late``            programs whose first attempt arrives after a refusal or a release
-``idempotency``     programs that choose their own Idempotency-Key
+``plain_http``      programs that choose their node, Idempotency-Key and fence, as with curl
 ``queueing``        a program whose tasks wait for one lock
 ``ordering_plan``   adds the programs of these three modules to a plan
 ``observing``       a program that runs ``top``

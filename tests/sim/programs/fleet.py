@@ -14,7 +14,6 @@ from tests.sim.programs import (
     following,
     history,
     holding,
-    idempotency,
     keys,
     late,
     merging,
@@ -22,6 +21,7 @@ from tests.sim.programs import (
     observing,
     paging,
     patient,
+    plain_http,
     queueing,
     reading,
     reviewing,
@@ -130,8 +130,10 @@ ORDERING_PROGRAMS = _by_name(
     late.refused_move,
     late.refused_lock,
     late.released_lock,
-    idempotency.share_a_key,
-    idempotency.use_up_a_key,
+    plain_http.share_a_key,
+    plain_http.use_up_a_key,
+    plain_http.read_everywhere,
+    plain_http.outlive_session,
     queueing.queue_for_lock,
 )
 """The programs that bring about a rare order of requests."""
@@ -227,7 +229,7 @@ class Fleet:
         function = ALL_PROGRAMS[request.kind]
         sends_with_treq = function.__module__ in (
             consul.__name__,
-            idempotency.__name__,
+            plain_http.__name__,
             together.__name__,
             patient.__name__,
         )

@@ -14,19 +14,23 @@ from tests.sim.programs.fleet import ORDERING_PROGRAMS
 
 ORDERING_SHARE = 0.4
 
-KINDS_A_RUN = 3
+KINDS_A_RUN = 4
+
+QUEUEING = "queue_for_lock"
+"""Faults excuse this program, so it runs once more after them."""
 
 CALM_AFTER_S = 1.5
 """Time after the end of the faults by which most clusters are healthy again."""
 
 
 def with_ordering_programs(plan: Plan) -> Plan:
-    """Return the plan, or one with more programs. Each kind runs among the faults, and one after them."""
+    """Return the plan, or one with more programs."""
     random = Random(f"ordering of {plan.seed}")
     if random.random() >= ORDERING_SHARE:
         return plan
     kinds = random.sample(list(ORDERING_PROGRAMS), KINDS_A_RUN)
     starts = [(random.uniform(0.0, plan.length_s), kind) for kind in kinds]
-    starts.append((plan.length_s + CALM_AFTER_S, kinds[0]))
+    if QUEUEING in kinds:
+        starts.append((plan.length_s + CALM_AFTER_S, QUEUEING))
     added = [Request(at_s, kind, "k0", random.random(), ttl_ms=1000, amount=random.random()) for at_s, kind in starts]
     return evolve(plan, requests=tuple(sorted((*plan.requests, *added), key=lambda each: each.at_s)))
