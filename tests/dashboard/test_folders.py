@@ -147,6 +147,17 @@ async def test_an_undo_says_that_an_expiring_key_does_not_come_back(node: Node, 
     assert count(node) == 2
 
 
+@pytest_twisted.ensureDeferred
+async def test_an_undo_does_not_blame_a_ttl_alone_for_a_dropped_value(node: Node, browser: Browser) -> None:
+    keys = await begin_delete(browser, node)
+    keys.page.expect_errors("status of 410")
+    await confirm(keys, "Deleted 2 keys")
+    send(node, "PUT", "/history-rules?prefix=shop/db/&versions=0")
+    await keys.page.click("undo-folder")
+    await keys.page.until_text("question-warning", "1 key cannot come back. The history drops values when it is full")
+    assert "only copy" not in await keys.page.text("question-warning")
+
+
 @pytest.mark.parametrize(
     ("setup", "warning", "offers_undo"),
     [

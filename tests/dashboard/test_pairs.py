@@ -197,6 +197,30 @@ async def test_an_undo_warns_if_it_would_only_delete_the_new_name(node: Node, br
     await keys.page.until_text("question-warning", "the only copy")
 
 
+@pytest_twisted.ensureDeferred
+async def test_an_undo_warns_if_only_some_old_names_come_back(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "rename", "shop/")
+    keys.page.expect_errors("status of 4")
+    await preview(keys, "sandbox/")
+    await keys.click("pair-write", "Renamed", "pair-outcome")
+    send(node, "PUT", "/history-rules?prefix=shop/pool&versions=0")
+    send(node, "DELETE", "/history-rules?prefix=shop/pool")
+    await keys.page.click("pair-undo")
+    await keys.page.until_text("question-warning", "the only copy")
+    assert "it restores" in await keys.page.text("question-text")
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_undo_names_the_keys_that_it_deletes_for_good(node: Node, browser: Browser) -> None:
+    keys = await begin(browser, node, "copy", "shop/")
+    await preview(keys, "vault/")
+    await keys.click("pair-write", "Copied", "pair-outcome")
+    send(node, "PUT", "/history-rules?prefix=vault/pool&versions=0")
+    await keys.page.click("pair-undo")
+    await keys.page.until_text("question-warning", "No history is kept for vault/pool, so this cannot be undone.")
+    send(node, "DELETE", "/history-rules?prefix=vault/pool")
+
+
 @pytest.mark.parametrize("job", ["copy", "compare"])
 @pytest.mark.parametrize(("source", "target"), [("shop/password", "shop/host"), ("shop/", "secrets/")])
 @pytest_twisted.ensureDeferred
