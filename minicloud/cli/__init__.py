@@ -9,6 +9,7 @@ Ctrl+C stop the calling script, too.
 ``command_table`` lists the commands by task, and imports only the one that runs.
 ``options`` has the options that commands share, and ``moments`` parses the times that users type.
 ``review`` previews the changes of ``apply`` and ``undo``, asks for confirmation, and writes them.
+``history_rules`` and ``slips`` warn before a change that cannot be undone, and ``undo_check`` after it.
 
 ``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes the files of ``import``,
 ``apply`` and ``export``.

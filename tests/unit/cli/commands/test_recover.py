@@ -11,3 +11,7 @@ def test_the_help_keeps_the_other_survivors_data(cloudctl: Cloudctl) -> None:
     assert "choose the survivor with the newest log" in shown
     assert "Move the other data folders aside" in shown
     assert not re.search("delete|remove|erase|wipe", shown, re.IGNORECASE)
+
+
+def test_the_help_says_that_the_history_is_lost(cloudctl: Cloudctl) -> None:
+    assert "loses their history" in " ".join(cloudctl("recover", "--help").out.decode().split())

@@ -1,0 +1,35 @@
+"""Requests that a command needs only for a warning. They must neither fail it nor hold it up."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import TypeVar
+
+from minicloud.cli.history_rules import WARNING_TIMEOUT_S
+from minicloud.cli.invocation import Invocation
+from minicloud.cli.reactor_thread import Task, now, until
+
+_Result = TypeVar("_Result")
+
+
+class OptionalRequests:
+    """A series of requests with one short deadline.
+
+    The client's timeout would not do: it begins anew with each call, and an undo adds a minute.
+    """
+
+    def __init__(self, ctl: Invocation) -> None:
+        self._deadline = now() + min(ctl.options.timeout_s, WARNING_TIMEOUT_S)
+
+    def result(self, call: Awaitable[_Result]) -> _Result | None:
+        """Return the result of a client's call, or None if it fails or the time is up."""
+        from minicloud.client import ClientError
+
+        task = Task(call, begins_now=now() < self._deadline)
+        try:
+            until(task.is_done, self._deadline - now())
+            return task.result() if task.is_done() else None
+        except ClientError:
+            return None
+        finally:
+            task.cancel()
