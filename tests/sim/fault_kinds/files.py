@@ -11,6 +11,7 @@ from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
 from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage
+from tests.sim.fault_kinds.members import transfer
 from tests.sim.fault_kinds.targets import Undo, not_injected, target_of
 
 if TYPE_CHECKING:
@@ -106,6 +107,8 @@ def outdated_file(run: Run, fault: Fault) -> Undo:
     path = HARD_STATE_FILE if fault.amount < 0.5 else _newest_segment(original)
     content = original.disk.files.content(path)
     instance_id = original.instance_id
+    if path == HARD_STATE_FILE:
+        transfer(run, fault)  # The new term makes the copy outdated.
 
     def put_back() -> None:
         process = original.machine.process

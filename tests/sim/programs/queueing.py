@@ -17,7 +17,7 @@ TASKS = 4
 APART_S = 0.15
 """Without a fault, a task has joined the queue by the time the next one asks."""
 
-HOLD_S = 1.2
+HOLD_S = (0.6, 1.2)
 """How long the first task keeps the lock. Meanwhile, the others have to repeat their requests."""
 
 WAIT_S = 5.0
@@ -37,7 +37,7 @@ async def queue_for_lock(program: Program) -> None:
         try:
             async with program.kv.lock(key, program.ttl_s, value=str(number), timeout_s=WAIT_S):
                 holders.append(number)
-                await program.pause(HOLD_S if number == 0 else 0.0)
+                await program.pause(program.random.uniform(*HOLD_S) if number == 0 else 0.0)
         except ClientError as error:
             check_error(program, error, began, asked_s)
         running.remove(number)
