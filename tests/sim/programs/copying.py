@@ -14,10 +14,11 @@ from typing import Any
 
 from attrs import evolve
 
-from minicloud.client import ClientError, Conflict, NotFound, RewriteResult
+from minicloud.client import ClientError, Conflict, LockLost, NotFound, RewriteResult
 from minicloud.kv import commands
 from tests.sim.history_model import is_kept
 from tests.sim.programs.copy_model import CopyModel
+from tests.sim.programs.holding import check_error
 from tests.sim.programs.keys import REPEATED_VALUE
 from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, MethodCall, Program, Unverifiable, expect
 from tests.sim.programs.reviewing import ONLY_SHOWN, listed_edits, take_time
@@ -85,9 +86,20 @@ async def edit_folder(program: Program) -> None:
 async def lock_in_folder(program: Program) -> None:
     """Hold a lock in a folder. Its name may be that of an ordinary key in another folder."""
     name = program.random.choice(FOLDERS) + program.random.choice(("lock", NAMES[0]))
-    with suppress(ClientError):  # The other programs may overwrite or delete this lock.
+    began = program.log.newest
+    began_s = program.fleet.world.clock.rightNow
+    try:
         async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=0):
             await program.pause(program.ttl_s)
+    except ClientError as error:
+        # The other programs may overwrite or delete this lock.
+        is_touched = any(
+            name in effect.changes and effect.index > began
+            for write in program.fleet.writes
+            for effect in program.log.effects_of(write.note)
+        )
+        if not (isinstance(error, LockLost) and is_touched):
+            check_error(program, error, began, began_s)
 
 
 # Programs that copy and move

@@ -10,7 +10,7 @@ from minicloud.client import ClientClosed, ClientError, Compacted, WatchEvent
 from minicloud.client.routing.timeouts import LONGEST_PAUSE_S
 from minicloud.kv.records import Change
 from tests.sim.programs.log import values_of
-from tests.sim.programs.program import PREFIX, UPLOAD_S, MethodCall, Program, Unverifiable
+from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, MethodCall, Program, Unverifiable
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -47,6 +47,8 @@ class FollowingProgram:
         self.program = program
         self.log = program.log
         self.who = program.host.node_id
+        self.has_begun = False
+        """Whether its current watch or mirror has started."""
         self._progress_s = 0.0
         """When it last began, got an event, or was up to date, by the world's clock."""
         program.fleet.followers.append(self)
@@ -88,16 +90,22 @@ class FollowingProgram:
         """Follow the keys, and begin again after each error."""
         fleet = self.program.fleet
         while not fleet.is_ending:
-            began_s = fleet.world.clock.rightNow
+            self.has_begun = False
             self.note_progress()
             try:
                 await self.follow()
             except ClientError as error:
                 fleet.world.note("must begin again", self.who, repr(error))
                 fleet.world.counts[f"follower: {type(error).__name__}"] += 1
-                if self.is_checked and not isinstance(error, Compacted):
-                    self.program.check_outage(f"{self.who} follows keys", error, began_s)
+                if self.is_checked:
+                    self.check_error(error)
                 await self.program.pause(BEGIN_AGAIN_S)
+
+    def check_error(self, error: ClientError) -> None:
+        """Only the start may fail. After that, a watch or a mirror waits for the end of an outage."""
+        if self.has_begun:
+            raise Violation(HAS_REASON, f"{self.who} stops following keys: {error!r}")
+        self.program.check_outage(f"{self.who} follows keys", error, self._progress_s)
 
 
 class ChangeWatcher(FollowingProgram):
@@ -131,7 +139,9 @@ class ChangeWatcher(FollowingProgram):
         watched = {"prefix": PREFIX} if self._key is None else {"key": self._key}
         while not program.fleet.is_ending:
             self._is_own = True
+            self.has_begun = False
             async with program.kv.watch(**watched, after=after) as watch:
+                self.has_begun = True
                 self._is_own = self.is_checked
                 while not program.fleet.is_ending:
                     if (event := await watch.poll(LOOK_S)) is None:
@@ -144,6 +154,11 @@ class ChangeWatcher(FollowingProgram):
                     self.note_progress()
                     if program.random.random() < 0.05 and self.is_checked:
                         break
+
+    def check_error(self, error: ClientError) -> None:
+        # ``tests.sim.watchers`` checks that a node has really dropped the changes.
+        if not isinstance(error, Compacted):
+            super().check_error(error)
 
     def _check(self, event: WatchEvent) -> None:
         if not self._is_own:
@@ -185,6 +200,7 @@ class StateWatcher(FollowingProgram):
         revisions: dict[str, int] = {}
         index = self.log.newest
         async with self.program.kv.watch(PREFIX, initial=True) as watch:
+            self.has_begun = True
             while not self.program.fleet.is_ending:
                 if (event := await watch.poll(LOOK_S)) is None:
                     self.check_progress(is_behind=bool(self.lacks()))
@@ -264,6 +280,7 @@ class MirrorReader(FollowingProgram):
 
     async def _read(self, mirror: AsyncMirror) -> None:
         self._mirror = mirror
+        self.has_begun = True
         self.program.note_listing(len(mirror))
         self.program.start(self._loop_slowly(mirror))
         while not self.program.fleet.is_ending:
@@ -293,7 +310,7 @@ class MirrorReader(FollowingProgram):
         if old := [key for key, value in self._mirror.items() if self._mirror.get(key) != value]:
             raise Violation("a mirror never goes back", f"{self.who} reads old values of {old}")
         world = self.program.fleet.world
-        due = self.log.newest_at(world.clock.rightNow - MIRROR_LAG_S - world.leaped_s)
+        due = self.log.newest_at(world.clock.rightNow - MIRROR_LAG_S - self.program.leaped_s)
         if self._mirror.is_stale or index >= due:
             return
         if all(values_of(state, PREFIX) != shown for state in self.log.states_since(due)):

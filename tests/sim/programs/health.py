@@ -149,7 +149,9 @@ class Health:
         """Return whether all servers of a host have been healthy since that time of the world's clock."""
         self._look()
         is_steady = self._majority is not None and self._since_s + SETTLE_S <= began_s
-        return is_steady and self._is_in_touch(host) and all(self._serves(server, host) for server in host.servers)
+        if not (is_steady and self._are_linked(host.node_id, self._majority.leader.node_id)):
+            return False
+        return self._is_in_touch(host) and all(self._serves(server, host) for server in host.servers)
 
     def _describe(self, service: Service, began_s: float) -> str:
         now_s = self._world.clock.rightNow
@@ -177,8 +179,7 @@ class Health:
 
     def _is_in_touch(self, host: Host) -> bool:
         is_slow = host.node_id in self._world.servers.tcp.bytes_per_s
-        is_hindered = host.is_frozen or is_slow or self._world.clients.response_loss
-        return not is_hindered and self._are_linked(host.node_id, self._majority.leader.node_id)
+        return not (host.is_frozen or is_slow or self._world.clients.response_loss)
 
     def _serves(self, server: str, host: Host) -> bool:
         reached = [process for process in self._majority.members if self._are_linked(host.node_id, process.node_id)]
@@ -217,7 +218,7 @@ class Health:
     def _find_majority(self) -> Majority | None:
         world = self._world
         leader = world.leader
-        if leader is None or world.network.conditions != HEALTHY or world.has_open_changes:
+        if leader is None or world.network.conditions != HEALTHY:
             return None
         members = tuple(process for process in world.up if self._is_healthy(process, leader))
         configuration = leader.raft.configuration

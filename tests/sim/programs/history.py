@@ -10,6 +10,7 @@ from attrs import define
 
 from minicloud.client import Conflict, ErrorResponse, NotFound, NotKept, OutcomeUnknown, Unavailable
 from minicloud.kv import commands
+from tests.sim.history_model import is_kept
 from tests.sim.programs import tokens
 from tests.sim.programs.log import permanent_values_of
 from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, MethodCall, Program, expect
@@ -23,10 +24,8 @@ async def read_at(program: Program) -> None:
     revision = program.recent_revision()
     call = await program.call(f"list at {revision}", program.kv.page(PREFIX, at=revision), refusals=(NotKept,))
     then = program.log.model.states[program.log.index_of(revision)]
-    if isinstance(call.error, NotKept):
-        known_since = [state.complete_since for state in program.log.model.history.states[call.began :]]
-        expect(call, revision < max(known_since), True, "the history keeps its promise")
-    elif not call.has_failed:
+    program.expect_dropped(call, revision)
+    if not call.has_failed:
         listed = {item.key: item.value for item in call.result.items}
         expect(call, listed, permanent_values_of(then, PREFIX), TRUE_HISTORY)
 
@@ -35,9 +34,10 @@ async def read_history(program: Program) -> None:
     """Read the versions of a key. They must be true, and none that the rules promise may be missing."""
     key = program.key
     call = await program.call(f"history of {key}", program.kv.history_page(key), refusals=(NotFound,))
-    if call.has_failed:
+    if call.has_failed and not isinstance(call.error, NotFound):
         return
-    found = {(each.revision, each.value, each.by) for each in call.result.versions}
+    versions = () if call.has_failed else call.result.versions
+    found = {(each.revision, each.value, each.by) for each in versions}
     for state in program.log.model.history.states[call.began :]:
         true = {(each.revision, each.value, each.by) for each in state.versions.get(key, ())}
         promised = {(each.revision, each.value, each.by) for each in state.promised.get(key, ())}
@@ -53,13 +53,23 @@ async def apply(program: Program) -> None:
     call = await program.write(
         f"apply {sorted(values)}", lambda note: send(note=note), refusals=(Conflict, "too_many"), extra_s=UPLOAD_S
     )
-    if isinstance(call.error, ErrorResponse) and call.error.problem.code == "too_many":
-        seen = {key for state in program.states_during(call) for key in permanent_values_of(state, PREFIX)}
-        expect(call, len(seen | values.keys()) > commands.MAX_EDITS, True, HAS_REASON)
-    elif not call.has_failed:
+    check_refused_apply(program, call, values)
+    if not call.has_failed:
         entry = program.entry_of(call)
         expect(call, permanent_values_of(entry.after, PREFIX), values)
         _expect_counts(call, entry.changes)
+
+
+def check_refused_apply(program: Program, call: MethodCall, values: dict[str, bytes]) -> None:
+    """An apply is refused only if it is too large, names a key that is not permanent, or loses a race."""
+    log = program.log
+    if isinstance(call.error, ErrorResponse) and call.error.problem.code == "too_many":
+        seen = {key for state in program.states_during(call) for key in permanent_values_of(state, PREFIX)}
+        expect(call, len(seen | values.keys()) > commands.MAX_EDITS, True, HAS_REASON)
+    elif isinstance(call.error, Conflict):
+        has_raced = any(change.key.startswith(PREFIX) for change in log.changes_after(call.began))
+        is_in_the_way = any(key in log.state and not is_kept(log.state[key]) for key in values)
+        expect(call, has_raced or is_in_the_way or log.has_restore_after(call.began), True, HAS_REASON)
 
 
 def _expect_counts(call: MethodCall, changes: dict[str, bytes | None]) -> None:
@@ -116,8 +126,11 @@ async def _restore_once(program: Program, backup: bytes, with_all: bool) -> tupl
     span = RestoreSpan(after=program.log.model.revisions[-1])
     program.fleet.restores.append(span)
     restoring = program.admin.restore(BytesIO(backup), all=with_all)
-    # Another restore may replace it.
-    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=True)
+    began_s = program.fleet.world.clock.rightNow
+    # Another restore may replace it, and so may its own attempt that a fault has delayed.
+    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=with_all)
+    if isinstance(call.error, Conflict) and len(program.fleet.restores) == 1:
+        expect(call, program.fleet.health.has_served_everywhere(program.host, began_s), False, HAS_REASON)
     if isinstance(call.error, Unavailable | Conflict):
         span.through = span.after
     elif not call.has_failed:

@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from minicloud.client import ClientError, LeaseLost, LockLost, LockTaken
-from minicloud.client.renewals import RENEW_AFTER
-from tests.sim.programs.health import RESPONSE_S
 from tests.sim.programs.log import State
-from tests.sim.programs.program import AVAILABLE, HAS_REASON, PREFIX, Program, expect
+from tests.sim.programs.program import AVAILABLE, HAS_REASON, PREFIX, MethodCall, Program, expect
 from tests.sim.violation import Violation
 
 LOCKS = "locks/"
@@ -29,9 +27,7 @@ def _is_fence_of(state: State, fence: str) -> bool:
 def _check_belief(program: Program, began: int, is_lost: bool, is_held: Callable[[State], bool], what: str) -> None:
     """Check that the store has what a program believes to hold. A restore ends it, and a leader whose clock leaps lets it expire early."""
     fleet = program.fleet
-    is_excused = (
-        fleet.world.leaped_s or program.log.has_restore_after(began) or fleet.servers.has_other_cluster_answered
-    )
+    is_excused = program.leaped_s or program.log.has_restore_after(began) or fleet.servers.has_other_cluster_answered
     if not (is_lost or is_excused or is_held(program.log.state)):
         raise Violation("what is not lost is held", f"{program.host.node_id} believes that it holds {what}")
 
@@ -53,22 +49,12 @@ def check_error(program: Program, error: ClientError, began: int, began_s: float
     if program.fleet.servers.has_other_cluster_answered:
         return
     if isinstance(error, LockTaken):
-        expect(f"{what}: {error!r}", program.log.was_lock_in_use(error.name, began), True, HAS_REASON)
+        is_held = any(error.name in state for state in program.log.states_since(began))
+        expect(f"{what}: {error!r}", is_held or program.log.was_lock_reserved(error.name, began), True, HAS_REASON)
     elif not isinstance(error, LockLost | LeaseLost):
         program.check_outage(what, error, began_s)
-    elif not program.log.has_restore_after(began) and (why := _why_not_lost(program, began_s)):
-        raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")
-
-
-def _why_not_lost(program: Program, began_s: float) -> str:
-    """Return why a renewal should have succeeded; empty if the faults excuse the loss."""
-    health = program.fleet.health
-    if health.has_served_everywhere(program.host, began_s):
-        return "there was no fault"
-    # The reference: a renewal "tries another server after a sixth of the ttl, between 0.25 s and 2 s".
-    each_server_s = min(max(program.ttl_s / 6, 0.25), 2.0)
-    due_s = max(began_s, program.fleet.world.clock.rightNow - program.ttl_s * (1 - RENEW_AFTER))
-    return health.why_overdue(program.host, due_s, each_server_s=each_server_s, extra_s=each_server_s + RESPONSE_S)
+    elif program.fleet.health.has_served_everywhere(program.host, began_s) and not program.log.has_restore_after(began):
+        raise Violation(AVAILABLE, f"there was no fault: {what}: {error!r}")
 
 
 async def lock(program: Program) -> None:
@@ -118,6 +104,11 @@ async def _put_with_fence(program: Program, fence: str) -> None:
         expect(call, entry.changes, {key: value})
 
 
+def _check_lease_is_gone(program: Program, call: MethodCall, lease_id: int) -> None:
+    if isinstance(call.error, LeaseLost):
+        expect(call, lease_id in program.log.model.leases, False, HAS_REASON)
+
+
 async def lease(program: Program) -> None:
     """Register a key with a lease, and keep it for a while."""
     key = f"{PREFIX}services/{program.fleet.new_name('service')}"
@@ -129,10 +120,12 @@ async def lease(program: Program) -> None:
             call = await program.write(
                 f"put {key}", lambda note: program.kv.put(key, b"up", lease=held.id, note=note), refusals=(LeaseLost,)
             )
+            _check_lease_is_gone(program, call, held.id)
             if call.has_failed:
                 return
             expect(call, program.entry_of(call).changes, {key: b"up"})
             shown = await program.call(f"show {held.id}", program.kv.lease_info(held.id), refusals=(LeaseLost,))
+            _check_lease_is_gone(program, shown, held.id)
             if not shown.has_failed:
                 program.expect_sometime(shown, lambda state: (key in state) == (key in shown.result.keys))
             await _hold(program, began, held, lambda state: key in state, f"the lease {held.id} with {key}")

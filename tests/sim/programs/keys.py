@@ -43,6 +43,7 @@ async def get(program: Program) -> int | None:
     """Read a key. Return its revision, or None if that is not known."""
     key = program.key
     call = await program.call(f"get {key}", program.kv.get(key), refusals=(NotFound,))
+    program.expect_room(call)
     if isinstance(call.error, NotFound):
         program.expect_sometime(call, lambda state: key not in state)
     if call.has_failed:
@@ -92,6 +93,7 @@ async def delete(program: Program) -> None:
     """Delete a key."""
     key = program.key
     call = await program.write(f"delete {key}", lambda note: program.kv.delete(key, note=note))
+    program.expect_room(call)
     if not call.has_failed:
         entry = program.entry_of(call)
         expect(call, call.result.deleted, key in entry.before)
@@ -104,13 +106,13 @@ async def delete_prefix(program: Program) -> None:
     call = await program.write(
         f"delete {prefix}*", lambda note: program.kv.delete_prefix(prefix, note=note), has_steps=True
     )
+    program.expect_room(call)
     if not call.has_failed:
         program.expect_sometime(call, lambda state: not values_of(state, prefix))
         effects = program.log.effects_of(call.note)
         expect(call, [key for effect in effects for key in effect.changes if not key.startswith(prefix)], [])
-        if call.result.revisions:  # Without them, the cluster admits that it may have lost count.
-            expect(call, list(call.result.revisions), [effect.revision for effect in effects])
-            expect(call, call.result.deleted, sum(len(effect.changes) for effect in effects))
+        expect(call, list(call.result.revisions), [effect.revision for effect in effects])
+        expect(call, call.result.deleted, sum(len(effect.changes) for effect in effects))
 
 
 async def add(program: Program) -> None:
@@ -152,6 +154,7 @@ async def transact(program: Program) -> None:
 async def list_keys(program: Program) -> None:
     """Read one page with all keys."""
     call = await program.call("list", program.kv.page(PREFIX, limit=1000))
+    program.expect_room(call)
     if not call.has_failed:
         listed = {item.key: item.value for item in call.result.items}
         expect(call, listed, values_of(program.state_at(call, call.result.revision), PREFIX))

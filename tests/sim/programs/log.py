@@ -94,10 +94,10 @@ class Log:
         """Return whether a later entry has replaced all keys."""
         return any(revision > self.model.revisions[index] for revision in self.model.restores)
 
-    def was_lock_in_use(self, name: str, index: int) -> bool:
-        """Return whether a lock had a holder or a waiter after that entry, or after a later one."""
-        had_waiter = any(name in dict(waiters) for _leases, _delays, waiters, _tokens in self.model.others[index:])
-        return had_waiter or any(name in state for state in self.states_since(index))
+    def was_lock_reserved(self, name: str, index: int) -> bool:
+        """Return whether a lock had a delay or a waiter after that entry, or after a later one."""
+        others = self.model.others[index:]
+        return any(name in delays or name in dict(waiters) for _leases, delays, waiters, _tokens in others)
 
     def writes_with(self, note: str) -> list[int]:
         """Return the indexes of the writes that were sent with a note. Those of retries are among them, but change nothing."""

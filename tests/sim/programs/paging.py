@@ -11,7 +11,7 @@ from minicloud.client import NotKept
 from tests.sim.programs.ages import WRONG_CLOCK, Age, TimeSpan
 from tests.sim.programs.history import TRUE_HISTORY
 from tests.sim.programs.log import permanent_values_of
-from tests.sim.programs.program import PREFIX, MethodCall, Program, expect
+from tests.sim.programs.program import HAS_REASON, PREFIX, MethodCall, Program, expect
 from tests.sim.violation import Violation
 
 PAGE_ITEMS = 2
@@ -48,6 +48,8 @@ async def read_history_pages(program: Program) -> None:
         age.check_refusal(first)
     times = _ALL_TIMES if age is None else age.times()
     calls = await _all_pages(program, first, fetch)
+    if isinstance(calls[-1].error, NotKept):
+        expect(calls[-1], program.log.has_restore_after(first.began), True, HAS_REASON)
     if calls[-1].has_failed or program.log.has_restore_after(first.began):
         return
     if len(calls) > 1:

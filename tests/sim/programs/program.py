@@ -18,6 +18,7 @@ from minicloud.client import (
     ClientError,
     ErrorResponse,
     ForeignRedirect,
+    NotKept,
     OutcomeUnknown,
     StoreFull,
     Unauthorized,
@@ -103,6 +104,12 @@ class Program:
         self.key = PREFIX + request.key
         self.ttl_s = request.ttl_ms / 1000
         self._on_asyncio = on_asyncio
+        self._earlier_leaps_s = fleet.world.leaped_s
+
+    @property
+    def leaped_s(self) -> float:
+        """How far the nodes' clocks have leapt since this program began."""
+        return self.fleet.world.leaped_s - self._earlier_leaps_s
 
     async def pause(self, seconds: float) -> None:
         """Sleep."""
@@ -237,6 +244,17 @@ class Program:
             return
         if why := self.fleet.health.why_no_excuse(self.host, began_s, is_too_old=_is_too_old(error), **how):
             raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")
+
+    def expect_room(self, call: MethodCall) -> None:
+        """Check that a full store has not stopped a read or a delete. Only a full disk may."""
+        if isinstance(call.error, StoreFull) and not (call.note and self.fleet.world.settings.disk_bytes):
+            raise Violation(HAS_REASON, f"it needs no room in the store: {call}")
+
+    def expect_dropped(self, call: MethodCall, revision: int) -> None:
+        """Check that a read of that revision got NotKept only if the history may lack it."""
+        if isinstance(call.error, NotKept):
+            known_since = [state.complete_since for state in self.log.model.history.states[call.began :]]
+            expect(call, revision < max(known_since), True, "the history keeps its promise")
 
     def note_listing(self, key_count: int) -> None:
         """Take note that a node has sent so many keys at one revision."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from minicloud.client import NotFound, NotKept, Page
 from tests.sim.programs.log import State, permanent_values_of, values_of
 from tests.sim.programs.program import PREFIX, Program, expect
@@ -22,6 +24,7 @@ async def _read_pages(program: Program, **options: object) -> list[Page] | None:
         cursor = pages[-1].next_cursor if pages else ""
         reading = program.kv.page(PREFIX, limit=PAGE_ITEMS, cursor=cursor, **options)
         call = await program.call(f"page {len(pages) + 1} with {options}", reading, refusals=(NotKept,))
+        program.expect_dropped(call, options.get("at", inf))
         if call.has_failed:
             return None
         pages.append(call.result)
@@ -64,6 +67,7 @@ async def read_earlier(program: Program) -> None:
     then = permanent_values_of(program.log.model.states[program.log.index_of(revision)], PREFIX)
     key = program.key
     call = await program.call(f"get {key} at {revision}", program.kv.get(key, None, at=revision), refusals=(NotKept,))
+    program.expect_dropped(call, revision)
     if not call.has_failed:
         expect(call, call.result and call.result.value, then.get(key), TRUE_PAST)
     if (pages := await _read_pages(program, at=revision)) is not None:

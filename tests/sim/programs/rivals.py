@@ -5,7 +5,8 @@ from __future__ import annotations
 from attrs import Factory, define
 
 from minicloud.client import ClientError
-from tests.sim.programs.health import RECOVERY_S
+from minicloud.client.renewals import RENEW_AFTER
+from tests.sim.programs.health import RECOVERY_S, RESPONSE_S
 from tests.sim.programs.holding import LOCKS, check_error
 from tests.sim.programs.program import AVAILABLE, Program
 from tests.sim.violation import Violation
@@ -41,7 +42,7 @@ class Rivalry:
 
 
 async def take_turn(program: Program) -> None:
-    """Wait for a lock, and work until the client says that it is lost. Never look at ``is_lost``."""
+    """Wait for a lock, and work until the client says that it is lost."""
     world = program.fleet.world
     name = f"{LOCKS}turns/{program.request.key}"
     rivalry = program.fleet.rivalries[name]
@@ -72,6 +73,8 @@ async def _work(holder: Holder, rivalry: Rivalry, held) -> None:
         if holder in rivalry.holders:
             rivalry.holders.remove(holder)
             rivalry.given_up_s = world.clock.rightNow
+            if held.is_lost and not program.log.has_restore_after(holder.began):
+                _check_loss(program)
 
     for other in rivalry.holders:
         # A frozen holder needs a fence, and so does one whose lock a restore has deleted.
@@ -89,6 +92,18 @@ async def _work(holder: Holder, rivalry: Rivalry, held) -> None:
             world.reached.add("locks passed on in a fault")
     finally:
         give_up()
+
+
+def _check_loss(program: Program) -> None:
+    """Check that the faults explain why no renewal has succeeded since one was due."""
+    world = program.fleet.world
+    each_server_s = program.ttl_s / 6  # according to the reference
+    due_s = world.clock.rightNow - program.ttl_s * (1 - RENEW_AFTER)
+    why = program.fleet.health.why_overdue(
+        program.host, due_s, each_server_s=each_server_s, extra_s=each_server_s + RESPONSE_S
+    )
+    if why:
+        world.violated(AVAILABLE, f"{why}: {program.host.node_id} loses a lock with a TTL of {program.ttl_s} s")
 
 
 def _check_wait(program: Program, rivalry: Rivalry, began_s: float) -> None:
