@@ -1,6 +1,6 @@
 """Draws the plan of a run with a lasting fault. See ``lasting``.
 
-The run has about as many programs as a short one, spread over a longer time. That keeps it cheap.
+The run has half the programs of a short one, spread over a longer time. That keeps it cheap.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from tests.sim.faults import FAULTS
 from tests.sim.plan import Fault, Plan, Request, draw_fault
 from tests.sim.programs.fleet import FOLLOWERS, HOSTS
 from tests.sim.programs.lasting import LASTING_FAULTS
-from tests.sim.programs.plan import PATIENT, draw_programs_plan
+from tests.sim.programs.plan import PATIENT, TTLS_MS, draw_programs_plan
 
 MIN_VOTERS = 3
 
 SHORTEST_S = 20.0
 LONGEST_S = 180.0
-"""How long the fault lasts. Half of them last for less than 35 s, because time is costly."""
+"""How long the fault lasts. Simulated time is costly, so only one in five exceeds a minute."""
 
 BEGINS_S = 5.0
 """When the fault begins."""
@@ -36,6 +36,8 @@ so the majority must serve again after each of them."""
 SHORT_FAULT_S = 3.0
 """The longest of those faults."""
 
+WATCHERS = ("watch", "watch_initial", "consul_query")
+
 NEWCOMER_EVERY_S = 12.0
 
 LOCK_TTLS_MS = (3000, 10_000)
@@ -50,20 +52,22 @@ def draw_lasting_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence[
     ``kinds`` limits only the short faults. A number in ``nodes`` is raised to MIN_VOTERS.
     """
     random = Random(f"lasting fault of {seed}")
-    short = draw_programs_plan(seed, [max(count, MIN_VOTERS) for count in nodes], kinds=())
+    sizes = [max(count, MIN_VOTERS) for count in nodes]
+    sizes += [min(sizes)] * len(sizes)  # Small clusters are cheaper.
+    short = draw_programs_plan(seed, sizes, kinds=())
     lasting = Fault(
         at_s=BEGINS_S,
         kind=random.choice([*LASTING_FAULTS, "cut_minority", "cut_site"]),
         pick=random.random(),
-        for_s=SHORTEST_S * (LONGEST_S / SHORTEST_S) ** (random.random() ** 2),
+        for_s=SHORTEST_S * (LONGEST_S / SHORTEST_S) ** (random.random() ** 3),
         amount=random.random(),
     )
     length_s = BEGINS_S + lasting.for_s
     faults = [lasting, *_short_faults(random, kinds, lasting)]
     requests = [
-        request if request.kind in FOLLOWERS else evolve(request, at_s=request.at_s / short.length_s * length_s)
-        for request in short.requests
-        if request.kind != "mirror"  # Each node gets one anyway.
+        evolve(request, at_s=request.at_s / short.length_s * length_s)
+        for request in short.requests[::2]
+        if request.kind not in FOLLOWERS
     ]
     requests += programs_around(random, lasting)
     faults.sort(key=lambda fault: fault.at_s)
@@ -91,6 +95,7 @@ def programs_around(random: Random, lasting: Fault) -> list[Request]:
 
     requests = [
         draw("mirror_on_each_node", lasting.at_s - 1.0, random.random()),
+        draw(random.choice(WATCHERS), lasting.at_s - 1.0, random.random(), ttl_ms=TTLS_MS[0]),
         draw(PATIENT, lasting.at_s - 0.2, random.random()),
     ]
     for number, pick in enumerate(HOST_PICKS):
