@@ -39,16 +39,15 @@ async def refused_move(program: Program) -> None:
     puts = [{"put": {"key": key, "value": program.new_value()}} for key in (source, target)]
     if (await program.write(f"put {source} and {target}", lambda note: kv.txn(then=puts, note=note))).has_failed:
         return
-    # The next write of the same client would use up the Idempotency-Key, too.
-    mover = program.host.new_client(program.fleet.secrets.get(program.host.node_id, ""))
     with first_attempt_delayed(program, name):
         moved = await program.write(
             f"move {source}",
-            lambda note: mover.move(source, target, note=note),
+            lambda note: kv.move(source, target, note=note),
             refusals=(Conflict, NotFound),
             extra_s=UPLOAD_S,
         )
-        await program.write(f"delete {target}", lambda note: kv.delete(target, note=note))
+        # With the same token, this write would use up the move's Idempotency-Key: both are in one series.
+        await program.write(f"delete {target}", lambda note: program.admin.delete(target, note=note))
     if isinstance(moved.error, Conflict):
         program.fleet.world.reached.add("late refused writes")
 
