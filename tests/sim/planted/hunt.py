@@ -13,6 +13,7 @@ from attrs import frozen
 
 from tests.sim.fault_kinds.files import FILE_FAULTS
 from tests.sim.file_damage import with_file_damage
+from tests.sim.majority.plan import draw_majority_plan
 from tests.sim.plan import Plan, draw_plan
 from tests.sim.planted.patcher import PlantedBug
 from tests.sim.planted.promises import REQUIRED_CHECKS
@@ -68,6 +69,8 @@ def _limit() -> Iterator[None]:
 
 def plan_for(bug: PlantedBug, seed: int, nodes: Sequence[int] = (3, 5)) -> Plan:
     """Return the plan of a seed, of the kind that can catch a bug."""
+    if bug.needs_bare_majority:
+        return draw_majority_plan(seed, (3,))
     if bug.needs_lasting_fault:
         return draw_lasting_plan(seed, (3,))
     if bug.needs_kind in FILE_FAULTS:

@@ -65,6 +65,8 @@ class PlantedBug:
     """Whether it only shows with real clients and routes."""
     needs_lasting_fault: bool = False
     """Whether it only shows while a minority fails for long."""
+    needs_bare_majority: bool = False
+    """Whether it only shows if no more than a majority is healed."""
     needs_kind: str = ""
     """The kind of fault or program without which it does not show. A hunt skips all other seeds."""
 

@@ -149,6 +149,8 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("a read is true, or fails", check="the history is true", bug="lost_versions_count_as_absent"),
     ],
     "A minority of the nodes may fail, or be cut off by a network partition": [
+        Simulated("a majority serves after replacements", check="a majority serves", bug="newer_members_are_refused"),
+        Simulated("a majority serves over poor links", check="a majority serves", bug="new_leader_never_waits"),
         Simulated("the minority acknowledges no writes", check="commit rule", bug="minority_commits"),
         Simulated("the minority answers no current reads", check="NotLinearizable", bug="reads_without_a_round"),
     ],
