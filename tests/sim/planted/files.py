@@ -14,7 +14,7 @@ from tests.support.memory_files import MemoryFiles
 
 
 @bug("A damaged folder counts as a new one.", needs_kind="changed_file")
-def checksums_are_constant(patcher: Patcher) -> None:
+def damaged_folder_counts_as_new(patcher: Patcher) -> None:
     def read_folder(files, node_id):
         try:
             return folder.read_folder(files, node_id)

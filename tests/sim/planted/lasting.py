@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 
 from minicloud.client.renewals import Renewed
+from minicloud.client.streams import mirror_feed
 from minicloud.client.streams.connector import Connector
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
 from minicloud.node import contact
@@ -41,3 +42,8 @@ def mirror_returns_to_a_cut_off_node(patcher: Patcher) -> None:
 def holder_is_told_too_late(patcher: Patcher) -> None:
     send = Renewed._send_renewal
     patcher.set(Renewed, "_send_renewal", lambda held, keys: send(held, keys.with_timeout(DEFAULT_TIMEOUT_S)))
+
+
+@bug("A mirror counts as current for a minute after its node's last heartbeat.", needs_kind="freeze_minority")
+def mirror_is_stale_too_late(patcher: Patcher) -> None:
+    patcher.set(mirror_feed, "STALE_AFTER_S", 60.0)

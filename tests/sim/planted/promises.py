@@ -112,7 +112,12 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("sync", check="after sync, a mirror has all earlier writes", bug="sync_does_not_wait"),
         Simulated("true states", check="a mirror shows only states that existed", bug="mirror_shows_half_a_revision"),
         Simulated("no earlier state", check="a mirror never goes back", bug="stale_mirror_shows_its_listing"),
-        Simulated("stale if its node lags", check="a mirror is current or stale", bug="mirror_trusts_a_lagging_node"),
+        Simulated("stale after 8 s", check="a mirror is current or stale", bug="mirror_is_stale_too_late"),
+        Simulated(
+            "it tries its other servers",
+            check="mirrors and watches move to a server that works",
+            bug="mirror_returns_to_a_cut_off_node",
+        ),
         NotSimulated(
             "it logs a warning",
             needs="the clients' log",
@@ -138,6 +143,11 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         ),
     ],
     "`cloudctl lock` stops its job if it is cut off": [
+        Simulated(
+            "the client notices in time",
+            check="a holder gives its lock up before another gets it",
+            bug="holder_is_told_too_late",
+        ),
         NotSimulated(
             "the job is killed before the lock expires",
             needs="real processes",
@@ -149,13 +159,19 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("a read is true, or fails", check="the history is true", bug="lost_versions_count_as_absent"),
     ],
     "A minority of the nodes may fail, or be cut off by a network partition": [
+        Simulated("clients reach the majority", check="a healthy majority serves", bug="election_waits_for_all_voters"),
         Simulated("a majority serves after replacements", check="a majority serves", bug="newer_members_are_refused"),
         Simulated("a majority serves over poor links", check="a majority serves", bug="new_leader_never_waits"),
         Simulated("the minority acknowledges no writes", check="commit rule", bug="minority_commits"),
         Simulated("the minority answers no current reads", check="NotLinearizable", bug="reads_without_a_round"),
+        Simulated(
+            "the minority ends its watches and waits",
+            check="a node without a leader lets its clients go",
+            bug="lost_leader_is_noticed_late",
+        ),
     ],
     "Data corruption is detected": [
-        Simulated("changed files", check=DAMAGE, bug="checksums_are_constant"),
+        Simulated("changed files", check=DAMAGE, bug="damaged_folder_counts_as_new"),
         Simulated("truncated files", check=DAMAGE, bug="end_of_the_log_not_checked"),
         Simulated("missing files", check=DAMAGE, bug="incomplete_folder_counts_as_new"),
         Simulated("outdated files", check=DAMAGE, bug="outdated_vote_is_accepted"),
