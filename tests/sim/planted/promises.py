@@ -155,6 +155,11 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
             test="test_none_is_left_when_the_lock_of_a_holder_that_is_cut_off_expires",
         ),
     ],
+    "A revocation is final": [
+        Simulated("for writes", check="a revoked token changes nothing", bug="unapplied_revocations_ignored"),
+        Simulated("for reads", check="a revoked token sees no later write", bug="token_checked_only_on_arrival"),
+        Simulated("outcomes", check="a write ahead of a revocation gets its outcome", bug="granted_lock_is_refused"),
+    ],
     "The history never guesses": [
         Simulated("a read is true, or fails", check="the history is true", bug="lost_versions_count_as_absent"),
     ],

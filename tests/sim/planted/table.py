@@ -21,6 +21,7 @@ from tests.sim.planted import (
     reads,
     replication,
     restores,
+    revocations,
     snapshots,
     store,
     watches,
@@ -51,6 +52,7 @@ for _each in (
     ordering,
     lasting,
     programs,
+    revocations,
 ):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):
@@ -271,6 +273,9 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "revoked_token_keeps_its_watch": (0, "a token works while it exists, and only within its prefixes"),
     "outcomes_forgotten_after_a_minute": (9, "a write counts once"),
     "late_restore_is_carried_out": (1, "no restore takes effect after it was refused or repeated"),
+    "unapplied_revocations_ignored": (12, "a revoked token changes nothing"),
+    "token_checked_only_on_arrival": (82, "a revoked token sees no later write"),
+    "granted_lock_is_refused": (22, "a write ahead of a revocation gets its outcome"),
 }
 """For each bug, a seed that catches it (see ``hunt.plan_for``), and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted --known-first --update`` replaces those that no longer catch their bug.
