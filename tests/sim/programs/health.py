@@ -189,7 +189,7 @@ class Health:
 
     def _count_unlisted_troubles(self, host: Host) -> int:
         """Count the unhealthy nodes that a host does not list. Its client may still take one for the leader."""
-        healthy = {process.node_id for process in self._majority.members}
+        healthy = {each.node_id for each in self._majority.members if self._are_linked(host.node_id, each.node_id)}
         return sum(
             machine.node_id not in healthy and f"http://{machine.http_addr}" not in host.servers
             for machine in self._world.machines.values()
