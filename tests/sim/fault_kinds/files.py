@@ -65,7 +65,7 @@ def changed_file(run: Run, fault: Fault) -> Undo:
     random = Random(fault.amount)
     path, size = random.choice(list(_needed_files(process).items()))
     _end(run, process, is_clean=random.random() < 0.5)
-    # The identity is JSON, and has its version number in its first half.
+    # The identity is JSON, and has its version number near its middle.
     first = size * 3 // 4 if path == IDENTITY_FILE else HEADER_BYTES
     process.disk.files.flip(path, random.randrange(first, size), 1 << random.randrange(8))
     _check_start(run, process, path, may_be_harmless=False)
@@ -174,15 +174,17 @@ def deleted_file(run: Run, fault: Fault) -> Undo:
         """A follower acknowledges what it has synced, and a leader what it has applied."""
         return process.raft.log.stable_index, process.node.store.applied_index
 
-    def look(before: tuple[int, int] | None) -> None:
+    def look(before: tuple[int, int], running_s: float) -> None:
+        """The promise is for a running node, so the time of a pause does not count."""
         if not process.is_up or disk.files.has(path) or path not in _needed_files(process):
             return  # A new vote or a snapshot may have replaced the file.
-        world.reached.add("deleted files")
-        if before not in (None, progress()):
-            world.violated(DELETION_NOTICED, f"without {path}, {process.name} goes from {before} to {progress()}")
-        world.clock.call_in(LOOK_S, look, progress())
+        if running_s >= NOTICE_S:
+            world.reached.add("deleted files")
+            if progress() != before:
+                world.violated(DELETION_NOTICED, f"without {path}, {process.name} goes from {before} to {progress()}")
+        world.clock.call_in(LOOK_S, look, progress(), running_s + (0.0 if process.is_held else LOOK_S))
 
-    world.clock.call_in(NOTICE_S, look, None)
+    world.clock.call_in(LOOK_S, look, progress(), 0.0)
     return lambda: run.restart(process.node_id)
 
 
