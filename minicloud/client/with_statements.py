@@ -5,17 +5,33 @@ If the handler raises, as the time limits of Celery and RQ do, no line of ``__ex
 
 But a ``with`` statement looks up ``__exit__`` just before it calls ``__enter__``, and keeps the
 result until the statement ends. So a weak reference to that result tells when the statement ends.
+Other code may look up ``__exit__`` too, and drop the result while the lock is still in use. So only
+the lookup of a ``with`` statement counts.
 """
 
 from __future__ import annotations
 
+import dis
+import inspect
 import threading
 import weakref
 from collections.abc import Callable
 from functools import partial
+from types import FrameType, MethodType
 from typing import Any, TypeVar, cast
 
 _Method = TypeVar("_Method", bound=Callable[..., None])
+
+_WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")
+"""The bytecode with which a ``with`` statement looks up ``__exit__``: up to Python 3.13, and from
+3.14 on. If a later Python has another, no statement is tracked, and no lock is released early.
+"""
+
+
+def _is_called_by_with(frame: FrameType | None) -> bool:
+    if frame is None or (caller := frame.f_back) is None:
+        return False
+    return dis.opname[caller.f_code.co_code[caller.f_lasti]] in _WITH_INSTRUCTIONS
 
 
 class _LastLookup(threading.local):
@@ -32,6 +48,8 @@ class _TrackedExit:
     def __get__(self, manager: object, owner: type | None = None) -> Any:
         if manager is None:
             return self._method
+        if not _is_called_by_with(inspect.currentframe()):
+            return MethodType(self._method, manager)
         # Python would free an ordinary bound method as soon as the call begins.
         bound_exit = partial(self._method, manager)
         _last_lookup.bound_exit = weakref.ref(bound_exit)

@@ -93,6 +93,26 @@ def test_a_lock_that_was_entered_without_a_with_statement_is_renewed(renewals):
         assert not lock.is_lost
 
 
+def test_a_lock_outlives_a_reference_to_its_exit_method(renewals):
+    """Under gevent, that reference can be another greenlet's call, which is just releasing the lock."""
+    lock = AcceptingNode().client().lock("lock", TTL_S)
+    exit_method = lock.__exit__
+    lock.__enter__()
+    del exit_method
+    assert all(renewals.acquire(timeout=TIMEOUT_S) for _ in range(3))
+    lock.__exit__(None, None, None)
+
+
+def test_a_lock_in_a_suspended_generator_is_renewed(renewals):
+    @contextmanager
+    def locked():
+        with AcceptingNode().client().lock("lock", TTL_S):
+            yield
+
+    with locked():
+        assert all(renewals.acquire(timeout=TIMEOUT_S) for _ in range(3))
+
+
 def test_a_refused_second_entry_leaves_the_first_alone():
     kv = AcceptingNode().client()
     for held, refusal in ((kv.lock("lock", TTL_S, timeout_s=0), LockTaken), (kv.lease(TTL_S), RuntimeError)):
