@@ -72,6 +72,35 @@ async def test_a_version_is_compared_and_put_back_unless_the_key_changes_meanwhi
 
 
 @pytest_twisted.ensureDeferred
+async def test_putting_back_warns_if_the_key_has_just_stopped_keeping_history(browser: Browser, node: Node) -> None:
+    for value in (b"one", b"two"):
+        send(node, "PUT", "/kv/seed", value)
+    keys = await open_view(browser, node, "keys/seed")
+    page = keys.page
+    await page.click("to-history")
+    await until_diff(page, "version-diff", "one", "two")
+    await choose_version(page, 1)
+    await until_diff(page, "version-diff", "", "one")
+    await page.click("put-back")
+    await until_diff(page, "question-diff", "two", "one")
+    assert await page.evaluate("document.getElementById('question-warning').textContent") == ""
+    await keys.answer("no")
+
+    # The rule erases the earlier version, so it must arrive after the dry run.
+    await page.evaluate("""(() => {
+        const real = window.fetch;
+        window.fetch = async (path, options) => {
+            if (String(path).includes("history-rules")) {
+                await real("history-rules?prefix=seed&versions=0", {...options, method: "PUT"});
+            }
+            return real(path, options);
+        };
+    })()""")
+    await page.click("put-back")
+    await page.until_text("question-warning", "No history is kept for seed, so this cannot be undone.")
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_history_that_is_not_kept_is_said_to_be_so(browser: Browser, node: Node) -> None:
     send(node, "PUT", "/history-rules?prefix=logs/&versions=0")
     send(node, "PUT", "/kv/logs/a", b"one")

@@ -1,10 +1,12 @@
 """The warnings about changes that cannot be undone, mostly on a simulated cluster."""
 
 import json
+import sys
 
 import pytest
 
 from minicloud.cli.commands import transfers
+from minicloud.cli.editing import draft_file
 from minicloud.cli.history_rules import WARNING_TIMEOUT_S
 from minicloud.kv.commands import PutMany
 from minicloud.node.quotas import history_limit
@@ -35,6 +37,10 @@ def limit_token(cloudctl, monkeypatch):
     monkeypatch.setenv("AUTH_TOKEN", cloudctl("token", "create", "app", "--prefix", "app/").out.decode().strip())
 
 
+def replace_large_values(_editor, path):
+    path.write_bytes(path.read_bytes().replace(LARGE, b"new"))
+
+
 def pipe_keys(monkeypatch, keys):
     pipe_in(monkeypatch, json.dumps(dict.fromkeys(keys, "new")).encode())
 
@@ -47,6 +53,7 @@ def pipe_keys(monkeypatch, keys):
         "delete --prefix app/old/",
         "import -",
         "apply - --prefix app/old/ --yes",
+        "edit app/old/ --yes",
         "copy app/other/ app/old/ --exact --yes",
         "move app/old/ app/new/ --yes",
         "undo --revision {} --yes",
@@ -61,6 +68,8 @@ def test_a_change_that_overflows_the_history_says_so(cloudctl, by_hand, world, m
     if setting == "limited token":
         limit_token(cloudctl, monkeypatch)
     pipe_keys(monkeypatch, MANY)
+    monkeypatch.setenv("VISUAL", sys.executable)
+    monkeypatch.setattr(draft_file, "run_editor", replace_large_values)
     done = by_hand(*command.format(created).split())
     assert done.status == 0
     assert FULL in done.err and "cannot take all" in done.err and "other keys" in done.err
@@ -155,6 +164,18 @@ def test_an_undo_names_a_key_without_history_before_its_question(cloudctl, by_ha
     answer(monkeypatch, "n")
     said = by_hand("undo", "vault/seed").err
     assert said.index("keeps nothing for 'vault/seed'") < said.index("[y/N]")
+
+
+def test_a_limited_token_is_told_that_an_undo_may_delete_for_good(cloudctl, by_hand, world, monkeypatch):
+    store(world, ["app/new", "app/changed"], b"one")
+    store(world, ["app/changed"], b"two")
+    limit_token(cloudctl, monkeypatch)
+    answer(monkeypatch, "n")
+    said = by_hand("undo", "app/new").err
+    assert said.index("deleted for good") < said.index("[y/N]")
+    answer(monkeypatch, "n")
+    assert "for good" not in by_hand("undo", "app/changed").err
+    assert "for good" not in by_hand("undo", "app/new", "--yes").err
 
 
 def test_an_undo_warns_of_deletes_beyond_its_preview(by_hand, network, monkeypatch):
