@@ -23,10 +23,10 @@ from twisted.internet.task import deferLater
 from minicloud.identity.cluster_choice import MemberReport
 from minicloud.identity.foreign_clusters import BRANCH_PREFIX, ForeignClusters
 from minicloud.identity.member_client import MemberClient
-from minicloud.identity.removals import Removals
 from minicloud.node.node import Node
 from minicloud.peer.dialling import RETRY_MAX_S
 from minicloud.peer.identity import RemotePeer
+from minicloud.peer.interface import PeerIdentity
 
 PAUSE_S = 2.5 * RETRY_MAX_S
 """How long one claim pauses this node. The peer dials twice more in this time."""
@@ -34,6 +34,9 @@ PAUSE_S = 2.5 * RETRY_MAX_S
 PROOF_S = 6.0
 PROOF_TIMEOUTS = 3
 """A peer's claims must last for PROOF_S, and for this many election timeouts, to suspend us."""
+
+MAX_REMOVALS = 100
+"""How many of the latest removals we remember. That is more than the members of any drill."""
 
 _REFUSAL = "the only voter of one side has a data folder that lacks the other side's changes of members"
 """Both sides log this text, so it must be true for both."""
@@ -49,7 +52,6 @@ class OnlyVoterCheck:
         self,
         node: Node,
         foreign_clusters: ForeignClusters,
-        removals: Removals,
         member_client: MemberClient,
         reactor: IReactorTime,
         election_timeout_s: float,
@@ -57,7 +59,8 @@ class OnlyVoterCheck:
     ) -> None:
         self._node = node
         self._foreign_clusters = foreign_clusters
-        self._removals = removals
+        self._removed: list[PeerIdentity] = []
+        """The removed members that our log has shown since this node started, the oldest first."""
         self._member_client = member_client
         self._reactor = reactor
         self._proof_s = max(PROOF_S, PROOF_TIMEOUTS * election_timeout_s)
@@ -83,6 +86,19 @@ class OnlyVoterCheck:
         """Cancel the timer that ends a pause."""
         if self._pause_end is not None and self._pause_end.active():
             self._pause_end.cancel()
+
+    def track_removals(self) -> None:
+        """Remember the removals that the log shows, before a snapshot replaces them."""
+        log = self._node.raft.log
+        listed = [
+            (member.node_id, member.instance_id) for each in log.configurations_from(0) for member in each.members
+        ]
+        removed = [
+            (node_id, instance_id)
+            for node_id, instance_id in dict.fromkeys(self._removed + listed)
+            if instance_id and not log.configuration.names_instance(node_id, instance_id)
+        ]
+        self._removed = removed[-MAX_REMOVALS:]
 
     # Claims in a handshake
 
@@ -117,13 +133,13 @@ class OnlyVoterCheck:
         if raft.configuration.names_instance(remote.node_id, remote.instance_id):
             index, _configuration = raft.log.configuration_at(remote.configuration_index)
             return index != remote.configuration_index
-        return (remote.node_id, remote.instance_id) not in self._removals.members
+        return (remote.node_id, remote.instance_id) not in self._removed
 
     def _is_compacted(self, configuration_index: int) -> bool:
         """Return whether an index precedes the oldest configuration that our log still has.
 
         Our members have changed since that index, so we assume that we have removed the peer.
-        ``Removals`` may not know that: minicloud 0.15 kept no such record.
+        After a restart, ``_removed`` lacks such a peer.
         """
         oldest_index, _oldest = self._node.raft.log.configuration_at(0)
         return configuration_index < oldest_index
@@ -144,7 +160,7 @@ class OnlyVoterCheck:
             await deferLater(self._reactor, RETRY_MAX_S)
             reports = await self._member_client.ask(learner_urls)
             # Only a handshake shows whether such a server has the very folder that we have removed.
-            removed_ids = {node_id for node_id, _instance_id in self._removals.members}
+            removed_ids = {node_id for node_id, _instance_id in self._removed}
             await self.consider([each for each in reports if each.node_id not in removed_ids])
 
     # The pause and the suspension

@@ -148,8 +148,8 @@ def test_removed_nodes_that_still_believe_in_their_quorum_pause_nobody():
     assert_never_pauses(world)
 
 
-@pytest.mark.parametrize("has_record", [True, False], ids=["recorded", "shrunk under 0.15"])
-def test_a_drill_on_the_folders_of_removed_nodes_pauses_nobody(has_record):
+@pytest.mark.parametrize("restarts", [False, True], ids=["the drill changes its members", "the only voter restarts"])
+def test_a_drill_on_the_folders_of_removed_nodes_pauses_nobody(restarts):
     world = world_of(**SMALL)
     elect(world, "n1")
     saved = {node_id: world.process(node_id).disk.files.clone() for node_id in ("n2", "n3")}
@@ -162,20 +162,24 @@ def test_a_drill_on_the_folders_of_removed_nodes_pauses_nobody(has_record):
     for _ in range(30):
         write(world)
     assert log.base_index >= own_index, "the log no longer shows the removals"
-    world.kill("n1")
+    if restarts:
+        world.kill("n1")
+    else:
+        world.process("n1").stop_acting()
     allow_two_branches(world)
     for node_id, files in saved.items():
         world.machines[node_id].disk.restored(files)
         world.start(node_id)
-    drill = elect(world)
-    if has_record:
-        while drill.raft.log.last_index < own_index:
-            write(world)
-        add_absent_learner(world, drill)
-    else:
-        world.machines["n1"].disk.files.remove("removals.record")
+    world.run(5.0)
+    (drill,) = [each for each in map(world.process, saved) if each.node.status().state == "Leader"]
+    if restarts:
         world.machines["n1"].joins_through = ("n2", "n3")
-    world.start("n1")
+        world.start("n1")
+    else:
+        while drill.raft.log.last_index < own_index:
+            write(world, via=drill.node_id)
+        add_absent_learner(world, drill)
+        world.process("n1").act_again()
     world.run(1.0)
     assert_never_pauses(world)
 
