@@ -127,7 +127,9 @@ def fields(document: Any, path: str = "") -> Iterator[str]:
         for name, value in document.items():
             inner = f"{path}.{'NODE' if name in NAMES else name}"
             yield inner
-            yield from fields(value, inner)
+            # The pace is null in a node's first ten seconds. ``_described`` promises its fields.
+            if name != "pace":
+                yield from fields(value, inner)
 
 
 def _metrics(node: Node) -> Iterator[str]:
