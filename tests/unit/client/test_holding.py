@@ -9,7 +9,6 @@ from datetime import timedelta
 import anyio
 import httpx
 import pytest
-from attrs import define, field
 from twisted.internet.selectreactor import SelectReactor
 
 from minicloud.client import AsyncClient, Client, LeaseLost, LockLost, TwistedClient
@@ -17,53 +16,16 @@ from minicloud.client.renewals import Renewed
 from minicloud.client.runtime import Runtime
 from minicloud.common.durations import parse_seconds
 from tests.support.clients import Synchronous
-from tests.support.scripted_servers import PUT_DONE, document, problem
-
-SERVER = "a:9001"
-TIMEOUT_S = 30
-TTL_S = 600
-"""So long that no renewal is due during a test."""
+from tests.support.scripted_servers import document, problem
+from tests.unit.client.accepting_node import DONE, SERVER, TIMEOUT_S, TTL_S, AcceptingNode
 
 SHORT_TTL_S = 0.03
 STOPPED_CLOCK = Runtime(now=lambda: 0.0)
 """With this, no renewal is ever due, however short the ttl is. The loop's timers still fire."""
 
-DONE = PUT_DONE | {"create_revision": 12, "deleted": True, "id": 17, "ttl": "10m", "key_count": 0}
 FENCE_LOST = {"status": 412, "code": "fence_lost", "detail": "it is gone"}
 NO_LEASE = {"status": 404, "code": "lease_not_found", "detail": "it is gone", "lease": 17}
 QUEUED = {"status": 409, "code": "lock_taken", "queued": True}
-
-
-@define
-class AcceptingNode:
-    """Accepts every request, until ``refusal`` is set."""
-
-    refusal: dict | None = None
-    requests: list[httpx.Request] = field(factory=list)
-
-    def respond(self, request):
-        self.requests.append(request)
-        if self.refusal is None:
-            return httpx.Response(200, json=DONE)
-        headers = {"Content-Type": "application/problem+json"}
-        return httpx.Response(self.refusal["status"], json=self.refusal, headers=headers)
-
-    async def respond_slowly(self, request):
-        for _ in range(20):
-            await asyncio.sleep(0)
-        return self.respond(request)
-
-    def client(self, server=SERVER):
-        return Client(server, transport=httpx.MockTransport(self.respond))
-
-    def async_client(self, **options):
-        return AsyncClient(SERVER, transport=httpx.MockTransport(self.respond_slowly), **options)
-
-    def respond_to_twisted(self, request):
-        self.requests.append(httpx.Request(request.method.decode(), f"http://{SERVER}{request.uri.decode()}"))
-        if self.refusal is None:
-            return document(DONE)(request)
-        return problem(**self.refusal)(request)
 
 
 @pytest.fixture

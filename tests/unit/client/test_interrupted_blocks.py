@@ -15,7 +15,7 @@ from minicloud.client import AsyncClient, Client, LockTaken, blocking, forks, wi
 from minicloud.client.renewals import Renewed
 from minicloud.client.runtime import Runtime
 from tests.support.scripted_servers import document, problem
-from tests.unit.client.test_holding import DONE, SERVER, TIMEOUT_S, TTL_S, AcceptingNode
+from tests.unit.client.accepting_node import DONE, SERVER, TIMEOUT_S, TTL_S, AcceptingNode
 
 INTERRUPTED_FILES = {module.__file__ for module in (blocking, forks, with_statements)}
 TAKEN = {"status": 409, "code": "lock_taken"}

@@ -1,6 +1,6 @@
 """A token that is gone changes nothing and learns nothing new, however far a node's store lags.
 
-The tests of all routes use the cases of ``test_rights``, which fails if a route has none.
+The tests of all routes use the cases of ``guarded_routes``. ``test_rights`` fails if a route has none.
 """
 
 from base64 import b64encode
@@ -23,7 +23,7 @@ from tests.sim.stage import ELECTION_S, Traffic, isolate, settle
 from tests.support.memory_http import HEAD_END, parse_response
 from tests.support.world import hold_entries
 from tests.unit.web.credentials import BEARER, JSON
-from tests.unit.web.test_rights import CASES, DECLARED, GUARDED, GuardedCluster, RightsCase
+from tests.unit.web.guarded_routes import CASES, DECLARED, GUARDED, GuardedCluster, RightsCase
 
 NEW_VALUE = b"new-password"
 LATER_WRITE = PutMany((("app/k", NEW_VALUE, 0), ("app/later", NEW_VALUE, 0)))

@@ -10,6 +10,7 @@ from minicloud.cli.commands.retention import DEFAULT_AGE_S, DEFAULT_VERSIONS
 from minicloud.kv.history.versions import DEFAULT_RULE
 from tests.support.scripted_servers import document
 from tests.unit.cli.in_process import SERVER, answer
+from tests.unit.cli.scripted_rules import changes, serve_rules
 
 
 def test_rules_are_set_listed_and_removed(cloudctl, world):
@@ -22,18 +23,6 @@ def test_rules_are_set_listed_and_removed(cloudctl, world):
     for prefix in ("logs/", ""):
         assert b"rule removed" in cloudctl("history-rule", "remove", prefix).out
     assert "keeps no history" in cloudctl("history-rule", "list").err
-
-
-def serve_rules(network, *rules):
-    """Serve these rules, each as prefix, versions and age, and accept any change."""
-    listed = [{"prefix": prefix, "versions": versions, "age": age} for prefix, versions, age in rules]
-    current = document({"rules": listed, "history_bytes": 0, "max_history_bytes": 1, "groups": [], "revision": 1})
-    changed = document({"changed": True, "deleted": 3, "revision": 2})
-    network.serve(SERVER, always=lambda request: (current if request.method == b"GET" else changed)(request))
-
-
-def changes(network):
-    return [seen.method for seen in network.seen if seen.method != "GET"]
 
 
 @pytest.mark.parametrize("words", [("set", "--age", "7"), ("set", "new/", "--age", "1.5"), ("remove", "")])

@@ -7,9 +7,9 @@ import pytest
 
 from minicloud.cli.slips import PAUSE_S
 from tests.support.scripted_servers import document, problem
-from tests.unit.cli.commands.test_retention import changes, serve_rules
 from tests.unit.cli.in_process import SERVER, answer, pipe_in
 from tests.unit.cli.real_routes import simulated_cluster, versions
+from tests.unit.cli.scripted_rules import changes, serve_rules
 
 WAITS = "unless you press Ctrl+C"
 REMARK = "means minutes. For a month, write 30d.\n"
