@@ -7,6 +7,7 @@ import pytest
 from tests.sim.campaign import NODES, Campaign
 from tests.sim.faults import FAULTS
 from tests.sim.plan import Fault, Plan
+from tests.sim.planted.hunt import plan_for
 from tests.sim.planted.table import BUGS, CAUGHT
 from tests.sim.programs.lasting import LASTING_FAULTS
 from tests.sim.programs.lasting_plan import BEGINS_S, TIMERS, programs_around
@@ -54,8 +55,10 @@ def test_the_promises_hold_while_the_leader_fails(kind):
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.needs_lasting_fault])
 def test_a_bug_is_caught_before_the_fault_ends(name):
-    plan = plan_with(BUGS[name].needs_kind)
+    seed, check = CAUGHT[name]
+    plan = plan_for(BUGS[name], seed)
+    (fault,) = lasting_faults_of(plan)
     with BUGS[name].planted():
         result = run_plan(plan)
-    assert result.violation == CAUGHT[name][1]
-    assert result.simulated_s < plan.length_s
+    assert result.violation == check
+    assert result.simulated_s < fault.at_s + fault.for_s

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import pytest
 
 from minicloud.node.errors import ChangeRejected, Suspended
@@ -35,13 +37,20 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
+from tests.support.stores import state_of
+
+
+def covered_segments(process: Process) -> list[str]:
+    """Return the segments that have no entry after the snapshot."""
+    pairs = pairwise(process.storage._log.segments)
+    return [each.path for each, successor in pairs if successor.first_index <= process.raft.snapshot.index + 1]
 
 
 @pytest.mark.parametrize("harm", ["flipped", "cut short"])
 @pytest.mark.parametrize("of_leader", [False, True])
 def test_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm: str, of_leader: bool) -> None:
     """Each file of a stopped node is damaged in turn. The node returns as a new instance with all data, and keeps the damaged file.
-    This works for leaders and followers."""
+    This works for leaders and followers. A short segment that the snapshot covers is only a leftover, which needs no rebuild."""
     world = world_of(has_join_url=True, **SEVERAL_SEGMENTS)
     elect(world)
     damaged = 0
@@ -61,11 +70,16 @@ def test_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm: str, 
             is_newest = path == old.storage._log._segments[-1].path  # damage at the end could be a torn write
             disk.files.put(path, disk.files.content(path)[: 10 if is_newest else size - 1])
         bad = disk.files.content(path)
+        damaged += 1
+        if harm == "cut short" and path in covered_segments(old):
+            assert world.start(node_id).instance_id == old.instance_id
+            check(world)
+            assert state_of(world.process(node_id).node.store) == state_of(leader_of(world).node.store)
+            continue
         assert world.start(node_id) is None, path
         wait_until_rejoined(world, old)
         kept = [name for name in disk.files.users() if name.startswith("damaged-") and name.endswith(path)]
         assert bad in [disk.files.content(name) for name in kept]
-        damaged += 1
 
 
 def test_a_damaged_node_needs_a_majority() -> None:
