@@ -28,7 +28,6 @@ class Notes:
         self.received = []
         self.formats = {}
         self.store_limits = {}
-        self.arriving = 0
         self.cluster_id = "c1"
         self.joins = True
         self.is_inside_network = False

@@ -130,6 +130,7 @@ class SlowLine(Protocol):
 async def test_heartbeats_overtake_a_large_value_on_a_slow_link():
     one, other = await TcpNode("n1").listen(), await TcpNode("n2").listen()
     lines = []
+    delivering = []
 
     class Line(Factory):
         noisy = False
@@ -145,6 +146,7 @@ async def test_heartbeats_overtake_a_large_value_on_a_slow_link():
 
     def has_arrived():
         assert one.links.send("n2", HEARTBEAT)
+        delivering.append(one.links.is_delivering("n2"))
         lines[-1].pass_on()
         return ("n1", big) in other.driver.received
 
@@ -156,7 +158,7 @@ async def test_heartbeats_overtake_a_large_value_on_a_slow_link():
     assert one.links.send("n2", big)
     await until(has_arrived, "the large value arrives")
     assert other.driver.received.index(("n1", big)) > 5, "heartbeats arrived before it"
-    assert one.driver.arriving > 10
+    assert delivering[:11] == [True] * 11, "the leader knows that it need not send the value again"
     await stopped(one, other)
     await port.stopListening()
 
