@@ -88,12 +88,13 @@ class _Attempt:
         self._core = core
         self._began_s = world.clock.rightNow
         self._has_waiting_node = False
+        self._moved_back: set[str] = set()
         self._writes: list[Call] = []
         self._reads: list[Call] = []
 
     def run(self) -> bool:
         """Return whether a write and then the linearizable reads succeed in time."""
-        while self._passed_s < self._limit_s:
+        while self._passed_s < self._limit_s or self._move_back_a_lost_node():
             leader = self._world.leader
             if leader is not None and not leader.is_held and self._probe(leader):
                 return True
@@ -143,6 +144,39 @@ class _Attempt:
             if leader.raft.configuration.names_instance(each.node_id, each.instance_id)
             if passes(each.node_id, leader.node_id) and passes(leader.node_id, each.node_id)
         }
+
+    def _move_back_a_lost_node(self) -> bool:
+        """Follow guarantees.md for a node that has moved, and has also missed new members.
+
+        Neither side knows the other's address, so the core is not connected. The node returns to
+        its old address, and the time begins again. Return whether there was such a node.
+        """
+        world = self._world
+        for process in self._running:
+            listed = committed_configuration(world).get(process.node_id)
+            knows_core = all(map(process.raft.configuration.get, self._core))
+            if listed is None or knows_core or process.node_id in self._moved_back:
+                continue
+            old_host = listed.raft_addr.partition(":")[0]
+            if old_host != process.machine.host:
+                world.reached.add("a moved node that new members cannot find")
+                self._swap_hosts(process.machine.host, old_host)
+                self._moved_back.add(process.node_id)
+                self._began_s = world.clock.rightNow
+                return True
+        return False
+
+    def _swap_hosts(self, one: str, other: str) -> None:
+        """Move the nodes of two hosts to each other's place. A node outside the core stays down."""
+        world = self._world
+        new_hosts = {one: other, other: one}
+        moved = {name: new_hosts[each.host] for name, each in world.machines.items() if each.host in new_hosts}
+        for node_id in moved:
+            world.kill(node_id)
+        world.hosts.update(moved)
+        for node_id in moved:
+            if node_id in self._core:
+                world.start(node_id)
 
     def _read_statuses(self) -> None:
         for process in self._running:
