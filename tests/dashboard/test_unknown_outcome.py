@@ -37,6 +37,7 @@ OUTCOME_UNKNOWN = {
 """Errors, and whether the outcome is unknown."""
 
 WITHOUT_EFFECT = [
+    errors.TokenGone("shop"),
     errors.NotLeader(None),
     errors.ProposalLost(None),
     errors.CheckFailed("k", 7),
