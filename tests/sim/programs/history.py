@@ -18,11 +18,6 @@ from tests.sim.violation import Violation
 
 TRUE_HISTORY = "the history is true"
 
-RESTORE_STAYS_WITH_ITS_NODE = True
-"""An excuse that the manual does not give. The reference says that a restore tries the next server
-if its node hangs. But a client cannot tell that from a slow restore, so it waits for its whole
-timeout, and raises OutcomeUnknown. See the kept plan ``restore_stays_with_a_silent_node``."""
-
 
 async def read_at(program: Program) -> None:
     """List the keys as they were at a revision."""
@@ -131,10 +126,10 @@ async def _restore_once(program: Program, backup: bytes, with_all: bool) -> tupl
     span = RestoreSpan(after=program.log.model.revisions[-1])
     program.fleet.restores.append(span)
     restoring = program.admin.restore(BytesIO(backup), all=with_all)
-    is_sent_once = with_all or RESTORE_STAYS_WITH_ITS_NODE
     began_s = program.fleet.world.clock.rightNow
     # Another restore may replace it, and so may its own attempt that a fault has delayed.
-    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=is_sent_once)
+    # As the reference says, a restore tries no other server if its node hangs.
+    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=True)
     if isinstance(call.error, Conflict) and len(program.fleet.restores) == 1:
         expect(call, program.fleet.health.has_served_everywhere(program.host, began_s), False, HAS_REASON)
     if isinstance(call.error, Unavailable | Conflict):

@@ -116,6 +116,16 @@ def test_an_undo_leaves_a_node_that_hangs_after_it_got_the_request(network: Netw
     assert first.headers["idempotency-key"] == second.headers["idempotency-key"]
 
 
+@pytest.mark.parametrize("with_all", [False, True])
+def test_a_restore_waits_for_a_node_that_hangs_after_it_got_the_request(network: Network, with_all: bool) -> None:
+    network.serve(A, silence)
+    network.serve(B, DONE)
+    restoring = network.client(A, B, timeout_s=10).restore(BytesIO(b"backup"), all=with_all)
+    with pytest.raises(OutcomeUnknown):
+        network.result(restoring, within_s=10.5)
+    assert [seen.server for seen in network.seen] == [A]
+
+
 def test_a_request_that_was_left_in_its_thread_follows_no_redirect(network: Network, monkeypatch) -> None:
     """By then, the nodes may have forgotten its Idempotency-Key, and it would delete newer keys."""
 
