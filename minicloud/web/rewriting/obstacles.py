@@ -110,7 +110,12 @@ def unchecked_changes(plan: EditPlan, author: str) -> str:
         lost.append(f"earlier changes of {keys} that others have written since")
     if plan.has_unchecked_deletes:
         lost.append("some deleted keys")
-    return f"The history has lost {', and '.join(lost)}. If {author!r} has made any of those changes, they stay."
+    return lost_changes(", and ".join(lost), author)
+
+
+def lost_changes(what: str, author: str) -> str:
+    """Return the remark that the history has lost ``what``, which the author may have written."""
+    return f"The history has lost {what}. If {author!r} has made any of those changes, they stay."
 
 
 def _revisions_text(revisions: list[int]) -> str:

@@ -61,6 +61,25 @@ def test_what_others_have_lost_is_a_remark(team, work, words):
     assert team.undo(f"if_plan={shown['plan']}", headers=once).json == done.json
 
 
+@pytest.mark.parametrize(("work", "key"), [(Team.count, "shop/orders"), (Team.queue, "queue/other")])
+def test_a_retry_keeps_the_remark_if_the_author_has_written_again(team, work, key):
+    team.damage()
+    work(team)
+    once = {"Idempotency-Key": "once"}
+    warning = "If 'deploy' has made any of those changes, they stay."
+    assert warning in team.undo(headers=once).json["remark"]
+    team.damage(key)
+    assert team.undo(headers=once).json["remark"] == f"The history has lost some changes. {warning}"
+
+
+def test_a_retry_has_no_remark_if_the_history_has_lost_nothing(team):
+    team.damage()
+    once = {"Idempotency-Key": "once"}
+    done = team.undo(headers=once)
+    team.damage()
+    assert team.undo(headers=once).json == done.json
+
+
 def test_a_partial_undo_leaves_out_no_key_of_the_others(team):
     team.damage()
     assert "remark" not in team.undo("dry_run").json
