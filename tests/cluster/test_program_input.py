@@ -84,14 +84,19 @@ def test_pydantic_settings_gets_every_value_of_a_nested_file(cloudctl: Cloudctl,
 
 
 def test_overrides_come_last_and_may_be_empty(cloudctl: Cloudctl) -> None:
+    def output_of(*words: str) -> str:
+        done = cloudctl(*words)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
     command = ("run", "--override", "europe/", "--override", "berlin/", "shop/", *printing("HOST"))
-    assert cloudctl(*command).stdout == "db1"
+    assert output_of(*command) == "db1"
     for place in ("europe", "berlin"):
-        cloudctl("put", f"{place}/host", place)
-        assert cloudctl(*command).stdout == place
+        output_of("put", f"{place}/host", place)
+        assert output_of(*command) == place
     for place in ("europe", "berlin"):
-        cloudctl("delete", f"{place}/host")
-    assert cloudctl(*command).stdout == "db1"
+        output_of("delete", f"{place}/host")
+    assert output_of(*command) == "db1"
 
 
 @windows
