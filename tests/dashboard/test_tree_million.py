@@ -1,9 +1,7 @@
 """The tree of a million keys: it appears quickly, and scrolling does not fill the memory."""
 
 import itertools
-import statistics
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 import pytest_twisted
@@ -26,12 +24,14 @@ BUSY_FACTOR = 5
 MAX_ROWS = 150
 """A screen of rows, and a margin."""
 PAGE_ROWS = 200
-STRETCH_PAGES = 20
-"""Between two measurements of the memory."""
-STRETCHES = 7
-"""Several, because the browser itself sometimes needs more memory, for example to compile a function again."""
+WARM_UP_PAGES = 15
+"""More than the ten pages above the screen that keep their rows."""
+MEASURED_PAGES = 30
+"""With the warm-up, this must stay below the 50 pages that list the folders."""
 KEPT_BYTES_PER_PAGE = 4000
-"""For a page that is out of sight: its position, and noise of the browser. Its rows would take several times that."""
+"""A page that is out of sight keeps a few hundred bytes. With its rows, it would keep about 13,000."""
+IGNORED_TYPES = ("code", "native")
+"""Compiled code and the browser's own objects. They vary by hundreds of kilobytes, even if no page loads."""
 
 
 def flat() -> Iterator[str]:
@@ -57,12 +57,16 @@ def nodes(nodes: FakeNodes, million: Store) -> FakeNodes:
     return nodes
 
 
-async def heap_bytes(page: Page) -> int:
-    """Return the memory that the page's scripts use, after a garbage collection."""
-    await page.command("HeapProfiler.enable")
-    await page.command("HeapProfiler.collectGarbage")
-    used: dict[str, Any] = await page.command("Runtime.getHeapUsage")
-    return used["usedSize"]
+async def data_bytes(page: Page) -> int:
+    """Return the size of the objects, arrays and strings that the page's scripts still hold."""
+    heap = await page.heap_snapshot()
+    # "nodes" is a flat list of numbers, with one number for each field of each object.
+    meta = heap["snapshot"]["meta"]
+    fields = meta["node_fields"]
+    type_names = meta["node_types"][fields.index("type")]
+    types = heap["nodes"][fields.index("type") :: len(fields)]
+    sizes = heap["nodes"][fields.index("self_size") :: len(fields)]
+    return sum(size for kind, size in zip(types, sizes, strict=True) if type_names[kind] not in IGNORED_TYPES)
 
 
 async def scroll(keys: KeysPage, pages: int) -> None:
@@ -96,13 +100,14 @@ async def test_the_first_page_appears_within_a_second(browser: Browser, nodes: F
 @pytest_twisted.ensureDeferred
 async def test_scrolling_keeps_only_the_positions_of_pages(browser: Browser, nodes: FakeNodes) -> None:
     keys = await KeysPage.open(browser, nodes)
-    used = []
-    for _stretch in range(1 + STRETCHES):
-        await scroll(keys, STRETCH_PAGES)
-        used.append(await heap_bytes(keys.page))
-    grown = [after - before for before, after in itertools.pairwise(used)]
-    print(f"{STRETCH_PAGES * PAGE_ROWS} more keys took {grown} bytes")
-    assert statistics.median(grown) < STRETCH_PAGES * KEPT_BYTES_PER_PAGE
+    await scroll(keys, WARM_UP_PAGES)
+    requests_before = len(keys.requests())
+    bytes_before = await data_bytes(keys.page)
+    await scroll(keys, MEASURED_PAGES)
+    grown = await data_bytes(keys.page) - bytes_before
+    print(f"{MEASURED_PAGES * PAGE_ROWS} more rows took {grown} bytes")
+    assert len(keys.requests()) - requests_before >= MEASURED_PAGES
+    assert grown < MEASURED_PAGES * KEPT_BYTES_PER_PAGE
     assert await keys.page.evaluate("document.querySelectorAll('#tree *').length") < 5 * MAX_ROWS
     last = await keys.names()
     await keys.page.evaluate("document.getElementById('tree').scrollTop = 0")
