@@ -27,9 +27,9 @@ PAGE_ROWS = 200
 WARM_UP_PAGES = 15
 """More than the ten pages above the screen that keep their rows."""
 MEASURED_PAGES = 30
-"""With the warm-up, this must stay below the 50 pages that list the folders."""
+"""The warm-up and these pages must total less than 50, because the tree of ``in_folders`` ends there."""
 KEPT_BYTES_PER_PAGE = 4000
-"""A page that is out of sight keeps a few hundred bytes. With its rows, it would keep about 13,000."""
+"""The limit for a page that is out of sight. Its position takes a few hundred bytes, and its rows about 13,000."""
 IGNORED_TYPES = ("code", "native")
 """Compiled code and the browser's own objects. They vary by hundreds of kilobytes, even if no page loads."""
 
