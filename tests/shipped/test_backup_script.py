@@ -73,6 +73,18 @@ def test_a_backup_that_fails_halfway_leaves_only_the_earlier_file(machine: Path,
     assert backups_in(machine) == [EARLIER]
 
 
+def test_a_script_that_is_ended_before_age_starts_leaves_only_the_earlier_file(
+    machine: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A debug trap of bash holds back the encryption until the script has deleted its unfinished file."""
+    wait = 'while compgen -G "$file.part.*" > /dev/null; do sleep 0.01; done; touch waited'
+    (machine / "slow.sh").write_text(f"set -T; trap 'if [[ $BASH_COMMAND == tee* ]]; then {wait}; fi' DEBUG")
+    monkeypatch.setenv("BASH_ENV", str(machine / "slow.sh"))
+    assert back_up(machine, ending="kill -TERM $PPID") != 0
+    assert (machine / "waited").exists()
+    assert backups_in(machine) == [EARLIER]
+
+
 def test_a_missing_public_key_leaves_only_the_earlier_file(machine: Path) -> None:
     assert back_up(machine, public_key="missing.pub") != 0
     assert backups_in(machine) == [EARLIER]
