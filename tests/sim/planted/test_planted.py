@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import importlib
-import inspect
+import operator
 import pkgutil
 import sys
 
@@ -57,22 +57,29 @@ NEARBY_SEEDS = 30
 """A quick bug must be caught by one of this many seeds, beginning with that of the table. Seeds change with the code under test."""
 
 
-def _production() -> dict[tuple[str, str], object]:
-    """Return all attributes of minicloud's modules and classes, and all reactions."""
-    found: dict[tuple[str, str], object] = {}
-    for name, module in sorted(sys.modules.items()):
+Namespaces = dict[str, dict[object, object]]
+
+
+def _production() -> Namespaces:
+    """Return the attributes of each of minicloud's modules and classes, and all reactions."""
+    found: Namespaces = {"reactions": dict(REACTIONS)}
+    for name, module in list(sys.modules.items()):
         if name.partition(".")[0] != minicloud.__name__:
             continue
+        found[name] = dict(vars(module))
         for attribute, value in vars(module).items():
-            found[name, attribute] = value
-            if inspect.isclass(value) and value.__module__ == name:
-                found.update({(f"{name}.{attribute}", each): item for each, item in vars(value).items()})
-    found.update({("reactions", f"{role} {message}"): reaction for (role, message), reaction in REACTIONS.items()})
+            if isinstance(value, type) and value.__module__ == name:
+                found[f"{name}:{attribute}"] = dict(vars(value))
     return found
 
 
-def _changed(before: dict[tuple[str, str], object], after: dict[tuple[str, str], object]) -> list[tuple[str, str]]:
-    return [key for key in {**before, **after} if before.get(key) is not after.get(key)]
+def _is_same(before: dict[object, object], after: dict[object, object]) -> bool:
+    return list(before) == list(after) and all(map(operator.is_, before.values(), after.values()))
+
+
+def _changed(before: Namespaces, after: Namespaces) -> list[str]:
+    """Return the names of the namespaces that differ."""
+    return [name for name in before | after if not _is_same(before.get(name, {}), after.get(name, {}))]
 
 
 def test_the_table_has_all_bugs():
