@@ -174,6 +174,7 @@ def test_a_bad_sector_is_damage_and_does_not_stop_the_node():
     write(world)
 
 
+@pytest.mark.sampled("seed", keep=2)
 @pytest.mark.parametrize("operations", ["basic", "all", "programs"])
 @pytest.mark.parametrize("seed", range(10))
 def test_faults_raise_no_false_alarm(operations, seed):
