@@ -170,7 +170,11 @@ def files_in(folder: Path) -> dict[Path, int]:
     return {path: path.lstat().st_mtime_ns for path in folder.rglob("*")}
 
 
-@pytest.mark.takes_turns
+EASILY_MISSED = ("a peer certificate of another CA", "the peer certificate of another node", "another node's data")
+"""The files of these mistakes are valid, but belong elsewhere. So a check easily gives the wrong answer."""
+
+
+@pytest.mark.sampled("mistake", keep=4, always=("no mistake", *EASILY_MISSED))
 @pytest.mark.parametrize("mistake", [*FAILS, *WARNS, *WARNS_BUT_WORKS, *PASSES])
 def test_the_check_foretells_the_start(stopped_cluster: tuple[Path, int], tmp_path: Path, mistake: str) -> None:
     original, port = stopped_cluster

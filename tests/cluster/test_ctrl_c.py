@@ -73,6 +73,7 @@ def test_ctrl_c_at_a_question_stops_the_script(node: Node, tmp_path: Path) -> No
     assert node.succeed("GET", "/kv/k").body == b"runs"
 
 
+@pytest.mark.always
 @pytest.mark.parametrize("first", ["get k -s {silent} --timeout 5m", "watch k -s {silent} --timeout 5m"])
 def test_ctrl_c_skips_the_rest_of_a_file_of_commands(node: Node, tmp_path: Path, first: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:

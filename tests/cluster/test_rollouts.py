@@ -342,6 +342,7 @@ def test_the_stop_signal_goes_to_the_server_alone_in_a_restart_and_in_a_stop(
     assert service.events() == ["started", "stopping", "stopped"] * 2
 
 
+@pytest.mark.always
 @posix
 def test_sigquit_as_the_stop_signal_does_not_fail_a_trial(kv: Client, start: Start) -> None:
     server = python(SERVER_WITH_CHILD.replace("SIGTERM", "SIGQUIT"))

@@ -86,6 +86,7 @@ def test_a_single_node_is_healthy_until_its_store_fills_or_its_certificate_expir
         assert other_findings(expect_verdict("certificate_expires", "of n expires in 10 days", [node])) == []
 
 
+@pytest.mark.always
 def test_a_new_node_has_a_wrong_token_and_then_the_cluster_gets_its_first_secret(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as cluster:
         old = cluster.add("old", bootstrap_expect=1).start(AUTH_TOKEN="right").wait_ready()

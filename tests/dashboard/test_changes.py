@@ -278,6 +278,7 @@ async def test_a_stray_line_break_is_shown_and_its_undo_keeps_the_focus(browser:
     await page.until(f"{ENTRIES}.length === 3 && document.activeElement === {button}")
 
 
+@pytest.mark.always
 @pytest_twisted.ensureDeferred
 async def test_revisions_have_no_separators_so_that_cloudctl_takes_them(browser: Browser, node: Node) -> None:
     for _ in range(1000):

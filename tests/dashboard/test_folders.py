@@ -153,6 +153,7 @@ async def test_an_undo_says_that_an_expiring_key_does_not_come_back(node: Node, 
     assert count(node) == 2
 
 
+@pytest.mark.always
 @pytest_twisted.ensureDeferred
 async def test_an_undo_does_not_blame_a_ttl_alone_for_a_dropped_value(node: Node, browser: Browser) -> None:
     keys = await begin_delete(browser, node)

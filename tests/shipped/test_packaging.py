@@ -84,8 +84,7 @@ def source(tmp_path: Path) -> Path:
 
 
 @pytest.mark.thorough
-@pytest.mark.sampled("way")
-@pytest.mark.parametrize("way", ["pip install wheel", "pip install -e ."])
+@pytest.mark.parametrize("way", ["pip install wheel", pytest.param("pip install -e .", marks=pytest.mark.takes_turns)])
 def test_a_node_and_cloudctl_run_from_any_folder(way: str, source: Path, tmp_path: Path) -> None:
     installation = Installation(tmp_path / "environment")
     if way == "pip install wheel":

@@ -248,7 +248,6 @@ def hold_a_read(process):
     process.node.wait_applied(10**9, 1000.0)
 
 
-@pytest.mark.takes_turns
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("hold", "what"),

@@ -137,6 +137,7 @@ def upgrade_of_production(scripts: Path) -> list[str]:
     return ["sh", "-ec", "systemctl() { :; }\n" + text.replace("/opt/minicloud/bin", str(scripts))]
 
 
+@pytest.mark.always
 @pytest.mark.parametrize(
     ("shell", "mark"),
     [

@@ -36,7 +36,6 @@ def test_names_and_whole_values_are_searched(world):
     assert world.ask("GET", "/kv?in_values&contains=a", {"Accept": "application/x-ndjson"}).problem == "bad_parameter"
 
 
-@pytest.mark.medium
 def test_a_page_searches_a_bounded_number_of_bytes_and_no_key_is_missed(world, monkeypatch):
     monkeypatch.setattr(listing, "MAX_SEARCHED_BYTES", 6)
     world.apply(*(Put(str(key), value) for key, value in enumerate(b"hit hit --- --- hit --- --- hit hit".split())))
