@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
 from minicloud.wire.handshake import FORMAT
 from tests.sim import campaign as campaigns
@@ -41,6 +42,17 @@ def test_all_invariants_hold_in_clusters_of_every_size(nodes, thorough):
     assert totals.violations == []
     assert totals.answered > totals.operations / 3
     assert totals.basic_seeds * 2 == totals.seeds
+
+
+@pytest.mark.thorough
+@pytest.mark.sampled("seed", keep=2)
+@pytest.mark.parametrize("operations", ["basic", "all", "programs"])
+@pytest.mark.parametrize("seed", range(10))
+def test_faults_raise_no_false_alarm_of_the_verification(operations, seed):
+    plan = Campaign(seed, 1, NODES, KINDS, operations).plan(seed)
+    result = run_plan(evolve(plan, settings=evolve(plan.settings, verify_interval_ms=300)))
+    assert (result.violation, result.detail) == ("", "")
+    assert "hashes compared" in result.reached
 
 
 def test_half_of_the_seeds_have_basic_operations_and_all_have_the_newest_format():

@@ -3,12 +3,8 @@
 import errno
 
 import pytest
-from attrs import evolve
 
 from minicloud.node.verification import READ_PATIENCE_S
-from tests.sim.campaign import NODES, Campaign
-from tests.sim.faults import FAULTS
-from tests.sim.run import run_plan
 from tests.sim.stage import check, elect, leader_of, propose_directly, read, settle, world_of, write
 
 SNAPSHOT = 0
@@ -172,13 +168,3 @@ def test_a_bad_sector_is_damage_and_does_not_stop_the_node():
     assert verify(world).damaged_files == [path]
     wait_for_repair(world)
     write(world)
-
-
-@pytest.mark.sampled("seed", keep=2)
-@pytest.mark.parametrize("operations", ["basic", "all", "programs"])
-@pytest.mark.parametrize("seed", range(10))
-def test_faults_raise_no_false_alarm(operations, seed):
-    plan = Campaign(seed, 1, NODES, tuple(FAULTS), operations).plan(seed)
-    result = run_plan(evolve(plan, settings=evolve(plan.settings, verify_interval_ms=300)))
-    assert (result.violation, result.detail) == ("", "")
-    assert "hashes compared" in result.reached
