@@ -90,6 +90,7 @@ def test_an_invalid_key_is_reported(shared: CloudctlCluster, key: str, reason: s
     assert reason in rejected.stderr
 
 
+@pytest.mark.sampled("role")
 def test_writes_with_a_failed_condition_exit_with_4(shared: CloudctlCluster, role: str) -> None:
     server, key = shared.server_of(role), f"once/{role}"
     revision = shared.document("put", key, "1", "--if-absent", server=server)["revision"]
@@ -123,6 +124,7 @@ def running(cluster: CloudctlCluster, *arguments: str, **options: Any) -> subpro
     return subprocess.Popen([*PYTHON_M_CLOUDCTL, *arguments], cwd=cluster.folder, env=settings, **options)
 
 
+@pytest.mark.takes_turns
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: CloudctlCluster) -> None:
     process = running(shared, "bench", "put", "--duration", "60", "--keys", "10", stdout=subprocess.PIPE)
@@ -154,6 +156,7 @@ def test_status_watch_runs_until_ctrl_c(shared: CloudctlCluster) -> None:
     assert b"Traceback" not in shown
 
 
+@pytest.mark.sampled("role")
 def test_transfer_changes_the_leader(shared: CloudctlCluster, role: str) -> None:
     target = shared.followers()[1]
     moved = shared.cloudctl("transfer", target, server=shared.server_of(role))
@@ -163,6 +166,7 @@ def test_transfer_changes_the_leader(shared: CloudctlCluster, role: str) -> None
     assert shared.cloudctl("remove", "nobody").returncode == 3
 
 
+@pytest.mark.sampled("role")
 def test_a_node_can_be_added_and_removed(shared: CloudctlCluster, role: str) -> None:
     name = {"follower": "node4", "leader": "node5"}[role]
     server = shared.server_of(role)
@@ -218,6 +222,7 @@ def test_without_a_quorum_only_stale_reads_succeed(cluster: CloudctlCluster) -> 
     assert cluster.cloudctl("get", "k", "--stale", server=server).stdout == "v"
 
 
+@pytest.mark.takes_turns
 def test_members_with_unreachable_addresses_are_found_through_the_configured_servers(tmp_path: Path) -> None:
     with closing(CloudctlCluster(tmp_path)) as cluster:
         cluster.copy_shipped_configs(advertise_addr=lambda name: f"{name}.invalid:9001")

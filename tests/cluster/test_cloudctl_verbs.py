@@ -86,11 +86,13 @@ class RunningCommand:
         return self._process.wait(START_LIMIT_S)
 
 
+@pytest.mark.sampled("server")
 def test_put_with_a_ttl_stores_a_key_that_expires(cloudctl: Any) -> None:
     cloudctl("put", "test/k", "v", "--ttl", "1h")
     assert 0 < float(json.loads(cloudctl("get", "test/k", "-o", "json"))["expires_in"].removesuffix("s")) <= 3600
 
 
+@pytest.mark.sampled("server")
 def test_put_reads_the_value_from_a_file_or_from_stdin(
     cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
@@ -103,6 +105,7 @@ def test_put_reads_the_value_from_a_file_or_from_stdin(
     assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin\n"]
 
 
+@pytest.mark.sampled("server")
 def test_shell_runs_each_line_as_a_command(cluster: CloudctlCluster, server: str) -> None:
     with RunningCommand(cluster, server, "shell") as shell:
         shell.close_stdin(after="put test/k 'a value'\nget test/k\n")
@@ -110,6 +113,7 @@ def test_shell_runs_each_line_as_a_command(cluster: CloudctlCluster, server: str
         assert (shell.rest(), shell.wait()) == ("a value", 0)
 
 
+@pytest.mark.sampled("server")
 def test_add_counts(cloudctl: Any) -> None:
     assert [cloudctl("add", "test/n"), cloudctl("add", "test/n", "41"), cloudctl("add", "test/n", "-50")] == [
         "1\n",
@@ -120,6 +124,7 @@ def test_add_counts(cloudctl: Any) -> None:
     cloudctl("add", "test/n", status=4)
 
 
+@pytest.mark.sampled("server")
 def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     for key in ("test/a", "test/b", "test/ab"):
         cloudctl("put", key, "v")
@@ -127,6 +132,7 @@ def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     assert cloudctl("list", "test/") == "test/b\n"
 
 
+@pytest.mark.sampled("server")
 def test_txn_prints_its_results_and_exits_with_4_if_a_condition_fails(cloudctl: Any, tmp_path: Path) -> None:
     file = tmp_path / "take.json"
     take = {
@@ -141,6 +147,7 @@ def test_txn_prints_its_results_and_exits_with_4_if_a_condition_fails(cloudctl: 
     assert cloudctl("get", "test/done") == "1"
 
 
+@pytest.mark.sampled("server")
 def test_an_export_can_be_imported(cloudctl: Any, tmp_path: Path) -> None:
     cloudctl("put", "test/ключ", "ö\n")
     cloudctl("put", "test/short", "v", "--ttl", "1h")
@@ -154,6 +161,7 @@ def test_an_export_can_be_imported(cloudctl: Any, tmp_path: Path) -> None:
     assert json.loads(cloudctl("get", "test/short", "-o", "json"))["expires_in"] is not None
 
 
+@pytest.mark.sampled("server")
 def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path) -> None:
     """It is larger than what the sockets and the buffers on the way to the leader can hold."""
     keys = [json.dumps({"key": f"test/{number}", "value": "x" * 1_000_000}) for number in range(30)]
@@ -170,6 +178,7 @@ def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudct
     assert cloudctl("get", "test/1") == "x" * 1_000_000
 
 
+@pytest.mark.sampled("server")
 def test_watch_shows_each_change_until_ctrl_c(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     with RunningCommand(cluster, server, "watch", "test/", "--initial") as watch:
@@ -181,6 +190,7 @@ def test_watch_shows_each_change_until_ctrl_c(cluster: CloudctlCluster, server: 
         assert watch.end() == -signal.SIGINT
 
 
+@pytest.mark.sampled("server")
 def test_watch_with_initial_continues_after_a_restore(
     cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
@@ -194,6 +204,7 @@ def test_watch_with_initial_continues_after_a_restore(
         assert (deleted["event"], deleted["key"]) == ("delete", "test/a")
 
 
+@pytest.mark.sampled("server")
 def test_watch_ends_after_a_number_of_changes(cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     assert cloudctl("watch", "test/a", "--initial", "--count", "1") == "put\ttest/a\t1\n"
@@ -202,6 +213,7 @@ def test_watch_ends_after_a_number_of_changes(cloudctl: Any) -> None:
 SHOW = "import os, sys; print(os.environ['CLOUDCTL_EVENT'], os.environ['CLOUDCTL_KEY'], sys.stdin.read(), flush=True)"
 
 
+@pytest.mark.sampled("server")
 def test_watch_runs_a_program_for_each_change(cluster: CloudctlCluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     program = (sys.executable, "-c", f"{SHOW}; sys.exit(3)")
@@ -230,6 +242,7 @@ def test_only_one_program_runs_under_a_lock(cluster: CloudctlCluster, server: st
             assert (second.line(), second.wait()) == ("next", 7)
 
 
+@pytest.mark.sampled("server")
 def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(
     cluster: CloudctlCluster, server: str, cloudctl: Any
 ) -> None:
@@ -243,6 +256,7 @@ def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(
         assert 3000 < float(json.loads(cloudctl("get", name, "-o", "json"))["expires_in"].removesuffix("s")) <= most_s
 
 
+@pytest.mark.sampled("server")
 def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
     cluster: CloudctlCluster, server: str, cloudctl: Any
 ) -> None:
@@ -256,6 +270,7 @@ def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
         assert lock.wait() == 4
 
 
+@pytest.mark.sampled("server")
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGHUP")
 def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(
     cluster: CloudctlCluster, server: str, cloudctl: Any
@@ -268,6 +283,7 @@ def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(
     assert cloudctl("list", "test/") == ""
 
 
+@pytest.mark.sampled("server")
 def test_a_program_ends_when_cloudctl_is_killed(cluster: CloudctlCluster, server: str) -> None:
     late = "import time; print('runs', flush=True); time.sleep(30); print('without the lock')"
     with RunningCommand(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(late)) as lock:
@@ -276,6 +292,7 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: CloudctlCluster, server
         assert lock.rest() == ""
 
 
+@pytest.mark.sampled("server")
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
 def test_the_lock_is_released_if_its_program_cannot_be_started(
     cluster: CloudctlCluster, server: str, cloudctl: Any, tmp_path: Path
@@ -289,6 +306,7 @@ def test_the_lock_is_released_if_its_program_cannot_be_started(
     assert cloudctl("list", "test/") == ""
 
 
+@pytest.mark.sampled("server")
 def test_what_a_program_leaves_in_the_background_goes_on(cluster: CloudctlCluster, server: str) -> None:
     in_background = f"subprocess.Popen([sys.executable, '-c', {'import sys; sys.stdin.read(); print(1)'!r}])"
     with RunningCommand(cluster, server, "lock", "test/lock", *program(in_background)) as lock:

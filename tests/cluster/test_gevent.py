@@ -11,7 +11,7 @@ from minicloud.client import Client, Unavailable
 from tests.support.certificates import Authority
 from tests.support.cluster import HELD_TTL_S, TIMEOUT_S, nodes_in, wait_for
 
-pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")
+pytestmark = [pytest.mark.sampled("run"), pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")]
 
 PRELUDE = f"""
 from gevent import monkey

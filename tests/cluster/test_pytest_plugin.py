@@ -109,6 +109,7 @@ def run_tests(folder, source, *arguments, **variables):
     return done.stdout
 
 
+@pytest.mark.sampled("workers")
 @pytest.mark.parametrize("workers", [0, 2])
 def test_each_test_gets_an_empty_store_on_a_node_that_leaves_nothing_behind(tmp_path, workers):
     (in_guide,) = (each.block.text for each in examples("docs/python.md") if each.block.mark == "fixture")

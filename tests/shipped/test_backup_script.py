@@ -261,7 +261,7 @@ In promtool's notation, ``_`` is a missing sample, and ``1x47`` is 48 samples of
 """
 
 
-@pytest.mark.sampled("situation", keep=5)
+@pytest.mark.sampled("situation", keep=3)
 @pytest.mark.thorough
 @pytest.mark.parametrize("situation", SITUATIONS)
 def test_one_alert_fires_as_long_as_there_is_no_fresh_backup(tmp_path: Path, situation: str) -> None:

@@ -287,6 +287,7 @@ def test_lint_refuses_an_import_cycle_only_through_a_new_script(code, status, tm
     assert ("view/new.js -> old.js -> older.js -> view/new.js" in capsys.readouterr().out) == bool(status)
 
 
+@pytest.mark.takes_turns
 @pytest.mark.parametrize(
     ("arguments", "chosen"),
     [
@@ -316,6 +317,7 @@ def test_a_slow_test_runs_if_it_is_named(arguments, chosen, tmp_path):
     assert re.findall(r"::test_(\w+) PASSED", done.stdout) == chosen.split(), done.stdout + done.stderr
 
 
+@pytest.mark.takes_turns
 @pytest.mark.parametrize(
     ("arguments", "is_said"),
     [

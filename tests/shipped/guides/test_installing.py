@@ -137,12 +137,11 @@ def upgrade_of_production(scripts: Path) -> list[str]:
     return ["sh", "-ec", "systemctl() { :; }\n" + text.replace("/opt/minicloud/bin", str(scripts))]
 
 
-@pytest.mark.always
 @pytest.mark.parametrize(
     ("shell", "mark"),
     [
         ("sh", "wheel"),
-        ("sh", "git"),
+        pytest.param("sh", "git", marks=pytest.mark.always),
         ("sh", "systemd-upgrade"),
         pytest.param("PowerShell", "wheel", marks=pytest.mark.powershell),
     ],

@@ -308,6 +308,7 @@ def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
         yield ProductionOperator(terminal)
 
 
+@pytest.mark.takes_turns
 @pytest.mark.thorough
 def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(
     operator: ProductionOperator,

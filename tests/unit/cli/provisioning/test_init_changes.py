@@ -247,19 +247,21 @@ def run_until_killed(cloudctl: Cloudctl, words: list[str], steps: int) -> bool:
     return False
 
 
-@pytest.mark.parametrize(
-    ("words", "hosts"),
-    [
-        (["--node=node1=10.0.0.1"], {"node1": 1}),
-        (["--add=node4=10.0.0.4"], {"node1": 1, "node2": 2, "node3": 3, "node4": 4}),
-        (["--move=node3=10.0.0.7"], {"node1": 1, "node2": 2, "node3": 7}),
-        (["--remove=node3"], {"node1": 1, "node2": 2}),
-    ],
-    ids=["create", "add", "move", "remove"],
-)
+CHANGES = {
+    "create": (["--node=node1=10.0.0.1"], {"node1": 1}),
+    "add": (["--add=node4=10.0.0.4"], {"node1": 1, "node2": 2, "node3": 3, "node4": 4}),
+    "move": (["--move=node3=10.0.0.7"], {"node1": 1, "node2": 2, "node3": 7}),
+    "remove": (["--remove=node3"], {"node1": 1, "node2": 2}),
+}
+"""The options of each change, and the last number of each node's address afterwards."""
+
+
+@pytest.mark.sampled("change")
+@pytest.mark.parametrize("change", CHANGES)
 def test_after_a_kill_at_any_step_the_same_command_finishes_the_change_and_leaves_no_keys(
-    init: Init, cloudctl: Cloudctl, words: list[str], hosts: dict[str, int]
+    init: Init, cloudctl: Cloudctl, change: str
 ) -> None:
+    words, hosts = CHANGES[change]
     original = PROD.rename("original")
     refused_after = []
     for steps in count():
