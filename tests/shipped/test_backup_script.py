@@ -76,11 +76,15 @@ def test_a_backup_that_fails_halfway_leaves_only_the_earlier_file(machine: Path,
 def test_a_script_that_is_ended_before_age_starts_leaves_only_the_earlier_file(
     machine: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A debug trap of bash holds back the encryption until the script has deleted its unfinished file."""
-    wait = 'while compgen -G "$file.part.*" > /dev/null; do sleep 0.01; done; touch waited'
+    """A debug trap of bash holds back the encryption until the script has deleted its unfinished file.
+
+    The signal is sent only once the trap holds. An earlier one could end the script before it has started the pipe.
+    """
+    wait = 'touch held; while compgen -G "$file.part.*" > /dev/null; do sleep 0.01; done; touch waited'
     (machine / "slow.sh").write_text(f"set -T; trap 'if [[ $BASH_COMMAND == tee* ]]; then {wait}; fi' DEBUG")
     monkeypatch.setenv("BASH_ENV", str(machine / "slow.sh"))
-    assert back_up(machine, ending="kill -TERM $PPID") != 0
+    until_held = "timeout 60 sh -c 'until [ -e held ]; do sleep 0.01; done'"
+    assert back_up(machine, ending=f"{until_held} && kill -TERM $PPID") != 0
     assert (machine / "waited").exists()
     assert backups_in(machine) == [EARLIER]
 
