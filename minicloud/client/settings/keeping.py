@@ -32,6 +32,8 @@ class Status:
     """The revision of the change that has led to ``newest``."""
     refusal: InvalidSettings | None = None
     """Set while the newest keys are invalid."""
+    unknown_keys: tuple[str, ...] = ()
+    """The newest keys that no field takes. Those that have changed last come first."""
 
     @property
     def has_settings(self) -> bool:
@@ -40,8 +42,7 @@ class Status:
 
     def changed_keys(self) -> set[str]:
         """Return the keys in which the newest state differs from the accepted one."""
-        differences = _values_of(self.accepted).items() ^ _values_of(self.newest).items()
-        return {key for key, _value in differences}
+        return _differing_keys(self.accepted, self.newest)
 
 
 @define(eq=False)
@@ -71,7 +72,14 @@ class Keeper:
             return
         conversion = convert(self._model, state.values, self._may_be_empty)
         revision = revision_of_change(state, old.newest)
-        new = evolve(old, newest=state, newest_conversion=conversion, newest_revision=revision, refusal=None)
+        new = evolve(
+            old,
+            newest=state,
+            newest_conversion=conversion,
+            newest_revision=revision,
+            refusal=None,
+            unknown_keys=_last_changed_first(conversion.unknown_keys, state, old),
+        )
         if conversion.faults:
             new = evolve(new, refusal=InvalidSettings(explain(conversion.faults, new.changed_keys())))
         else:
@@ -120,6 +128,17 @@ class Keeper:
             _log.warning("The JSON in %s has a name that no field of %s takes.", list_keys(unknown), self._model.name)
         if gone := old.accepted_conversion.used_keys - _values_of(new.accepted).keys():
             _log.warning("These settings were deleted or now expire, so they no longer count: %s.", list_keys(gone))
+
+
+def _last_changed_first(unknown_keys: frozenset[str], state: PrefixState, old: Status) -> tuple[str, ...]:
+    just_changed = sorted(_differing_keys(old.newest, state))
+    in_order = dict.fromkeys((*just_changed, *old.unknown_keys, *sorted(unknown_keys)))
+    return tuple(key for key in in_order if key in unknown_keys)
+
+
+def _differing_keys(one: PrefixState | None, other: PrefixState | None) -> set[str]:
+    differences = _values_of(one).items() ^ _values_of(other).items()
+    return {key for key, _value in differences}
 
 
 def _values_of(state: PrefixState | None) -> dict[str, bytes]:

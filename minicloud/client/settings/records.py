@@ -37,12 +37,15 @@ RECORD_EVERY_S = 10.0
 """How often an instance writes its record while nothing changes."""
 
 MAX_RECORD_NAMES = 50
-"""The maximum number of variable names in a record. The limit keeps the listing of a large service
-small.
+"""The maximum number of names in each list of a record. The limit keeps the listing of a large
+service small.
 """
 
 MAX_REASON_CHARACTERS = 500
 """A longer reason is cut. The log of the instance has the whole text."""
+
+MAX_KEY_REASON_CHARACTERS = 120
+"""The same for the reason of a single key, of which a record may have MAX_RECORD_NAMES."""
 
 _Number = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -111,6 +114,23 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The ``PrefixState.id`` of the last settings that have passed a trial. Empty if none are known."""
     passed_read_revision: _Number = 0
     """The revision at which a new instance can read those settings from the history."""
+
+    # Only a Python program with ``settings(service=)`` fills the following fields.
+
+    warning: str = ""
+    """What may be wrong even if the settings are accepted, such as a misspelt name. ``reason`` has
+    this text, too, because older readers do not know this field.
+    """
+    refused_keys: tuple[str, ...] = ()
+    """The full names of the keys that the refusal blames, cut after MAX_RECORD_NAMES. A required key
+    may be listed because it is missing. The list is empty if no particular key is to blame.
+    """
+    refused_reasons: tuple[str, ...] = ()
+    """What is wrong with each of ``refused_keys``, in the same order, such as "expected int"."""
+    unknown_keys: tuple[str, ...] = ()
+    """The full names of the keys that no field takes, cut after MAX_RECORD_NAMES. Keys that resemble
+    a field come first, and then those that have changed last.
+    """
 
 
 _decode_record = msgspec.json.Decoder(InstanceRecord).decode

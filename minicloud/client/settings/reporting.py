@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import os
 import platform
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from math import inf
 
@@ -123,12 +123,9 @@ class Reporter:
 def _record_of(status: Status, prefixes: tuple[str, ...]) -> InstanceRecord:
     assert status.newest is not None, "a report follows a read"
     conversion = status.newest_conversion
-    reasons = [] if status.refusal is None else [str(status.refusal)]
-    if conversion.unknown_keys:
-        reasons.append(f"no field takes {list_keys(conversion.unknown_keys)}")
-    if conversion.partly_unknown_keys:
-        reasons.append(f"no field takes a part of {list_keys(conversion.partly_unknown_keys)}")
     lacks = sorted(status.changed_keys() - conversion.unknown_keys)
+    reasons_by_key = _blamed_keys(status, prefixes)
+    refused_keys = tuple(reasons_by_key)[: records.MAX_RECORD_NAMES]
     return InstanceRecord(
         state=InstanceState.CURRENT if status.refusal is None else InstanceState.REFUSED,
         prefixes=prefixes,
@@ -138,5 +135,32 @@ def _record_of(status: Status, prefixes: tuple[str, ...]) -> InstanceRecord:
         lacks=tuple(lacks[: records.MAX_RECORD_NAMES]),
         lacks_count=len(lacks),
         has_failed=status.refusal is not None,
-        reason="; ".join(reasons)[: records.MAX_REASON_CHARACTERS],
+        reason="; ".join(_reasons(status))[: records.MAX_REASON_CHARACTERS],
+        refused_keys=refused_keys,
+        refused_reasons=tuple(reasons_by_key[key][: records.MAX_KEY_REASON_CHARACTERS] for key in refused_keys),
+        unknown_keys=status.unknown_keys[: records.MAX_RECORD_NAMES],
     )
+
+
+def _reasons(status: Status) -> Iterator[str]:
+    if status.refusal is not None:  # Beside a refusal, unknown keys would look like its cause.
+        yield str(status.refusal)
+        return
+    conversion = status.newest_conversion
+    if conversion.unknown_keys:
+        yield f"no field takes {list_keys(conversion.unknown_keys)}"
+    if conversion.partly_unknown_keys:
+        yield f"no field takes a part of {list_keys(conversion.partly_unknown_keys)}"
+
+
+def _blamed_keys(status: Status, prefixes: tuple[str, ...]) -> dict[str, str]:
+    """Return the keys that have caused the refusal, each with the text of its first fault."""
+    changed_keys = status.changed_keys()
+    reasons_by_key: dict[str, str] = {}
+    for fault in status.newest_conversion.faults:
+        # If a check of a whole model has failed, its unchanged keys were good enough before.
+        only_changed = fault.is_ambiguous and len(fault.keys) > 1
+        for key in fault.keys:
+            if key not in prefixes and (key in changed_keys or not only_changed):
+                reasons_by_key.setdefault(key, fault.text)
+    return reasons_by_key

@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.client import AsyncSettings, ClientClosed, InvalidSettings, Unauthorized, Unavailable
 from minicloud.client.settings.keeping import Keeper
-from minicloud.client.settings.records import RECORD_EVERY_S
+from minicloud.client.settings.records import MAX_RECORD_NAMES, RECORD_EVERY_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import simulated_cluster
@@ -240,12 +240,41 @@ def test_the_record_follows_the_settings_until_they_close(network: Network, prog
     program.write({"a/port": "8o", "a/next": 1})
     (refused,) = program.records()
     assert (refused["state"], refused["has_failed"], refused["lacks"]) == ("refused", True, ["a/port"])
-    assert refused["reason"] == "'a/port': expected int (invalid); no field takes 'a/next'"
+    assert refused["reason"] == "'a/port': expected int (invalid)"
     assert first["revision"] == refused["revision"] < refused["newest_revision"]
     network.pass_time(RECORD_EVERY_S + 1)
     assert program.records()[0]["checked_revision"] > refused["checked_revision"]
     network.result(live.close())
     assert program.records() == []
+
+
+@pytest.mark.parametrize(
+    ("change", "blamed"),
+    [
+        ({"a/port": "8o", "b/password": 2, "a/next": 1}, {"a/port": "expected int"}),
+        ({"a/port": -1}, {"a/port": "a check of this Shop has failed"}),
+        ({"b/password": None}, {}),
+    ],
+    ids=["a field", "the whole model", "an empty prefix"],
+)
+def test_the_record_blames_only_the_keys_that_are_refused(program: Program, change: dict, blamed: dict) -> None:
+    program.start("a/", "b/", service="shop")
+    program.write(change)
+    (record,) = program.records()
+    assert (record["state"], record["refused_keys"]) == ("refused", list(blamed))
+    for reason, expected in zip(record["refused_reasons"], blamed.values(), strict=True):
+        assert expected in reason
+
+
+def test_the_record_lists_the_unknown_key_that_has_changed_last_first(program: Program) -> None:
+    program.write({f"a/other{number}": 1 for number in range(MAX_RECORD_NAMES)})
+    program.start(service="shop")
+    program.write({"a/y": 1})
+    program.write({"a/z": 1, "a/port": 2})
+    (record,) = program.records()
+    assert record["unknown_keys"][:3] == ["a/z", "a/y", "a/other0"]
+    assert len(record["unknown_keys"]) == MAX_RECORD_NAMES
+    assert record["reason"].startswith("no field takes 'a/other0', ")
 
 
 def test_closing_the_client_deletes_the_record(network: Network, program: Program, caplog) -> None:
