@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
+import minicloud
 from minicloud.client import Client, Unauthorized
 from minicloud.client.guesses import EVERYDAY_METHODS
 from minicloud.client.mistakes import warn_once
@@ -45,6 +46,21 @@ def test_an_unknown_keyword_names_the_right_ones(kind):
     with pytest.raises(TypeError, match=r"'timeout'\. It takes name, ttl, value, timeout_s, at_least"):
         kind(SERVER).lock("job", timeout=1)
     assert "timeout_s" in inspect.getfullargspec(kind.lock).kwonlyargs
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_put_and_settings_name_their_keywords(kind):
+    with pytest.raises(TypeError, match=r"'ex'\. It takes key, value, ttl, if_revision"):
+        kind(SERVER).put("k", "v", ex=5).send(None)
+    for keyword in ("prefix", "prefixes"):
+        with pytest.raises(TypeError, match=rf"'{keyword}'\. It takes model, \*prefixes, may_be_empty"):
+            kind(SERVER).settings(Shop, **{keyword: "shop/"})
+    assert inspect.iscoroutinefunction(kind.put) == (kind is not Client)
+
+
+def test_the_package_lists_its_exports():
+    assert minicloud.__all__ == minicloud.client.__all__
+    assert {*minicloud.client.__all__, "__version__"} <= set(dir(minicloud))
 
 
 def test_a_subclass_keeps_its_fallback_and_the_errors_of_its_properties():
