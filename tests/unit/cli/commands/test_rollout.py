@@ -61,6 +61,17 @@ def test_the_table_leads_to_the_typo(records: Records, cloudctl: Cloudctl) -> No
     assert done.err.startswith("shop: the newest settings have failed on 1 instance. Correct or undo the change.")
 
 
+@pytest.mark.parametrize("operands", [["shop"], []])
+def test_a_wait_passes_but_repeats_each_warning_once(records: Records, cloudctl: Cloudctl, operands: list[str]) -> None:
+    for name in ("web1", "web2"):
+        records.now(name, "current", warning="'shop/prot' is \x1b[1mmisspelt", checked_revision=99)
+    records.now("web3", "stopped", warning="outdated")
+    done = cloudctl("rollout", *operands, "--wait", "5s")
+    (warning,) = (line for line in done.err.splitlines() if "Warning" in line)
+    assert warning.startswith("cloudctl: Warning: shop: 'shop/prot' is ")
+    assert (done.status, "\x1b" in warning) == (0, False)
+
+
 def test_a_failure_beside_a_success_is_not_blamed_on_the_change(records: Records, cloudctl: Cloudctl) -> None:
     records.now("web1", "failed", **FAILED)
     records.now("web2", "current")
