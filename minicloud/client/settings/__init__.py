@@ -14,6 +14,7 @@ These modules keep the instance up to date:
 - ``live`` has the classes that a program uses.
 - ``following`` gets each new state of the keys, with the help of ``watches``.
 - ``keeping`` accepts or refuses that state, and logs what has changed.
+- ``callbacks`` calls the program's ``on_change``.
 - ``cache`` saves the last valid keys, and ``reporting`` publishes one of the ``records`` that
   ``cloudctl rollout`` reads. ``cloudctl run`` uses ``cache`` and ``records``, too.
 """

@@ -51,6 +51,7 @@ class SettingsCache:
     ) -> None:
         self.file = file
         self._log = log
+        self._prefixes = prefixes
         self.mismatch = ""
         """Set if the file is for other prefixes or servers. It is not used, and ``save`` replaces it."""
         self._servers = parse_servers(servers)
@@ -91,6 +92,13 @@ class SettingsCache:
         if self.mismatch:
             return f"it {self.mismatch}"
         return "it is missing, empty or damaged" if self.is_readable else "it cannot be read"
+
+    def read_again(self) -> PrefixState | None:
+        """Return what the file has now. This takes no lock, so a forked child may call it."""
+        try:
+            return SettingsCache(self.file, self._servers, self._prefixes, log=lambda _level, _text: None).state
+        except ValueError:
+            return None
 
     def save(self, state: PrefixState) -> None:
         """Replace the file, or warn if that fails."""

@@ -26,6 +26,9 @@ from minicloud.client.streams.mirror_feed import QUIET_S, STALE_AFTER_S
 from minicloud.client.streams.resuming import CLOSING_S
 from minicloud.client.transports.interface import Signal
 
+RETRY_EVERY_S = 10.0
+"""How often refused keys are tried again. A validator may need a file that arrives later."""
+
 _log = logging.getLogger("minicloud")
 
 
@@ -49,6 +52,8 @@ class Follower:
         """The state of each watch when we last caught up with it."""
         self._current_at = -inf
         """The keeper has seen every write that was acknowledged before this time."""
+        self._tried_at = -inf
+        """When the keeper last got the keys, or tried the refused ones again."""
         self._stale_since = inf
         self._has_warned_of_staleness = False
 
@@ -100,16 +105,21 @@ class Follower:
 
     def start(self) -> None:
         """Start the background tasks. Raises RuntimeError if a needed event loop is missing."""
-        for job in (*(watch.run for watch in self.watches), self._follow):
-            work = self._run(job)
-            try:
-                self._cancels.append(self._transport.start(work))
-            except RuntimeError:
-                work.close()
-                self.stop()
-                raise
+        for watch in self.watches:
+            self.start_task(watch.run)
+        self.start_task(self._follow)
         if self._reporter is not None:
             self._reporter.start()
+
+    def start_task(self, job: Callable[[], Awaitable[None]]) -> None:
+        """Run a job in the background, until ``stop``. Raises RuntimeError, as ``start`` does."""
+        work = self._run(job)
+        try:
+            self._cancels.append(self._transport.start(work))
+        except RuntimeError:
+            work.close()
+            self.stop()
+            raise
 
     async def wait_until_current(self, timeout_s: float) -> None:
         """Give the watches time to connect. Return at once if the cluster cannot be reached."""
@@ -169,6 +179,7 @@ class Follower:
             await self._catch_up()
             if self.is_over:
                 return
+            self._retry_refusal()
             self.keeper.maintain_cache(self._keys._router.configured)
             self._guard()
             self.changed.notify()
@@ -243,6 +254,19 @@ class Follower:
 
     def _take(self, state: PrefixState) -> None:
         self.keeper.take(state)
+        self._tried_at = self._transport.now()
+        self._report()
+
+    def _retry_refusal(self) -> None:
+        """Try refused keys again if that is due. This needs no request, so it works in an outage."""
+        if self.keeper.status.refusal is None or self._transport.now() - self._tried_at < RETRY_EVERY_S:
+            return
+        self.keeper.retry()
+        self._tried_at = self._transport.now()
+        if self.keeper.status.refusal is None:  # Otherwise, only a read may renew the record.
+            self._report()
+
+    def _report(self) -> None:
         if self._reporter is not None and self.keeper.status.has_settings:
             self._reporter.report(self.keeper.status)
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from math import inf
+from typing import Any
 
 from attrs import define, evolve, field, frozen
 
@@ -11,7 +13,7 @@ from minicloud.client.errors import ClientError, InvalidSettings
 from minicloud.client.prefix_reader import PrefixState, revision_of_change
 from minicloud.client.settings.cache import SettingsCache
 from minicloud.client.settings.conversion import Conversion, convert
-from minicloud.client.settings.faults import explain, list_keys
+from minicloud.client.settings.faults import Fault, explain, list_keys
 from minicloud.client.settings.shapes import Shape
 
 _log = logging.getLogger("minicloud")
@@ -34,6 +36,13 @@ class Status:
     """Set while the newest keys are invalid."""
     unknown_keys: tuple[str, ...] = ()
     """The newest keys that no field takes. Those that have changed last come first."""
+    may_lack_valid_change: bool = False
+    """Whether a forked child has found only invalid keys, which have changed since the fork."""
+
+    @property
+    def settings(self) -> Any:
+        """The instance of the model that the program uses."""
+        return self.accepted_conversion.settings
 
     @property
     def has_settings(self) -> bool:
@@ -44,6 +53,18 @@ class Status:
         """Return the keys in which the newest state differs from the accepted one."""
         return _differing_keys(self.accepted, self.newest)
 
+    def accepting(self, state: PrefixState, conversion: Conversion, revision: int) -> Status:
+        """Return a status in which the program uses these valid keys."""
+        if conversion.fingerprint == self.accepted_conversion.fingerprint:  # Wake no ``wait``.
+            conversion = evolve(conversion, settings=self.settings)
+        return evolve(
+            self,
+            accepted=state,
+            accepted_conversion=conversion,
+            accepted_revision=revision,
+            may_lack_valid_change=False,
+        )
+
 
 @define(eq=False)
 class Keeper:
@@ -53,7 +74,12 @@ class Keeper:
     _prefixes: Sequence[str]
     _may_be_empty: Collection[str]
     _cache: SettingsCache | None = None
+    _refuse_unknown: bool = False
     status: Status = field(factory=Status)
+    _parents_cache: SettingsCache | None = None
+    """In a forked child, the cache that it only reads."""
+    _forked_with: PrefixState | None = None
+    """In a forked child that no cache helps, the keys at the fork. None after its first read."""
 
     @property
     def label(self) -> str:
@@ -61,17 +87,39 @@ class Keeper:
         return "under " + " and ".join(map(repr, self._prefixes))
 
     def for_child(self) -> Keeper:
-        """Return a copy for a forked child, which leaves the cache to its parent."""
-        return evolve(self, cache=None)
+        """Return a copy for a forked child, which leaves the writing of the cache to its parent.
+
+        The fork may have been hours ago. If the keys are invalid now, only the parent's cache has
+        the valid changes of those hours.
+        """
+        inherited = self.status
+        child = evolve(self, cache=None, parents_cache=self._cache or self._parents_cache)
+        cached = child._with_parents_cache(inherited, until=inf)
+        if cached is None:
+            child._forked_with = self._forked_with or inherited.newest or inherited.accepted
+        elif cached is not inherited:
+            child.status = evolve(cached, newest=None, refusal=None)  # Both are older than the cache.
+        return child
 
     def take(self, state: PrefixState) -> None:
-        """Accept or refuse the newest keys."""
+        """Accept or refuse the newest keys. Refused keys are tried again, but valid ones are not."""
         old = self.status
-        if old.newest is not None and old.newest.values == state.values:
-            self.status = evolve(old, newest=state)
-            return
-        conversion = convert(self._model, state.values, self._may_be_empty)
-        revision = revision_of_change(state, old.newest)
+        if old.refusal is None and _is_same(old.newest, state):
+            self.status = evolve(old, accepted=state, newest=state)
+        elif self._forked_with is not None and _has_changed_since(self._forked_with, state):
+            self._judge(evolve(old, may_lack_valid_change=True), state)
+        else:
+            self._judge(old, state)
+        self._forked_with = None
+
+    def retry(self) -> None:
+        """Try the refused keys again."""
+        assert self.status.newest is not None, "a refusal follows a read"
+        self._judge(self.status, self.status.newest)
+
+    def _judge(self, old: Status, state: PrefixState) -> None:
+        conversion = self._convert(state)
+        revision = old.newest_revision if _is_same(old.newest, state) else revision_of_change(state, old.newest)
         new = evolve(
             old,
             newest=state,
@@ -81,15 +129,32 @@ class Keeper:
             unknown_keys=_last_changed_first(conversion.unknown_keys, state, old),
         )
         if conversion.faults:
+            new = self._with_parents_cache(new, until=state.revision) or new
             new = evolve(new, refusal=InvalidSettings(explain(conversion.faults, new.changed_keys())))
         else:
-            if conversion.fingerprint == old.accepted_conversion.fingerprint:  # Wake no ``wait``.
-                conversion = evolve(conversion, settings=old.accepted_conversion.settings)
-            new = evolve(new, accepted=state, accepted_conversion=conversion, accepted_revision=revision)
+            new = new.accepting(state, conversion, revision)
             if self._cache is not None:
                 self._cache.save(state)
         self._log_news(old, new)
         self.status = new
+
+    def _with_parents_cache(self, status: Status, until: float) -> Status | None:
+        """Return a status that is not behind the parent's cache, or None if no cache can help.
+
+        A cache from after the revision ``until`` is not used: the keys on their way to us would
+        take the settings back again.
+        """
+        saved = None if self._parents_cache is None else self._parents_cache.read_again()
+        if saved is None or status.accepted is None:
+            return None
+        if saved.values == status.accepted.values:
+            return status
+        if not status.accepted.revision < saved.revision <= until:
+            return None
+        conversion = self._convert(saved)
+        if conversion.faults:
+            return None
+        return status.accepting(saved, conversion, revision_of_change(saved, status.accepted))
 
     def fall_back_to_cache(self, problem: ClientError) -> None:
         """Start with the cached keys. Raise ``problem`` if there are none that fit the model."""
@@ -99,21 +164,25 @@ class Keeper:
         if cache.state is None:
             problem.add_note(f"The cache {cache.file!r} cannot help: {cache.why_empty}")
             raise problem
-        conversion = convert(self._model, cache.state.values, self._may_be_empty)
+        conversion = self._convert(cache.state)
         if conversion.faults:  # The model may have changed since the file was written.
             problem.add_note(f"The cache {cache.file!r} cannot help: {explain(conversion.faults)}")
             raise problem
         revision = revision_of_change(cache.state, None)
         _log.warning("Starting with the settings of revision %d from the cache %r: %s", revision, cache.file, problem)
-        self.status = evolve(
-            self.status, accepted=cache.state, accepted_conversion=conversion, accepted_revision=revision
-        )
+        self.status = self.status.accepting(cache.state, conversion, revision)
 
     def maintain_cache(self, servers: tuple[str, ...]) -> None:
         """Repeat a write of the cache that has failed, and record the client's current servers."""
         if self._cache is not None:
             self._cache.retry()
             self._cache.move_to(servers)
+
+    def _convert(self, state: PrefixState) -> Conversion:
+        conversion = convert(self._model, state.values, self._may_be_empty)
+        if not self._refuse_unknown:
+            return conversion
+        return evolve(conversion, faults=(*conversion.faults, *_unknown_as_faults(conversion, self._model)))
 
     def _log_news(self, old: Status, new: Status) -> None:
         before = old.newest_conversion
@@ -122,12 +191,32 @@ class Keeper:
             _log.warning("Keeping the settings of revision %d, because of %s", new.accepted_revision, new.refusal)
         if old.refusal is not None and new.refusal is None:
             _log.info("The settings %s are valid again.", self.label)
+        if not self._refuse_unknown:  # Otherwise, the refusal names these keys.
+            self._log_unknown_keys(before, now)
+        if gone := old.accepted_conversion.used_keys - _values_of(new.accepted).keys():
+            _log.warning("These settings were deleted or now expire, so they no longer count: %s.", list_keys(gone))
+
+    def _log_unknown_keys(self, before: Conversion, now: Conversion) -> None:
         if unknown := now.unknown_keys - before.unknown_keys:
             _log.warning("No field of %s takes %s.", self._model.name, ", ".join(map(repr, sorted(unknown))))
         if unknown := now.partly_unknown_keys - before.partly_unknown_keys:
             _log.warning("The JSON in %s has a name that no field of %s takes.", list_keys(unknown), self._model.name)
-        if gone := old.accepted_conversion.used_keys - _values_of(new.accepted).keys():
-            _log.warning("These settings were deleted or now expire, so they no longer count: %s.", list_keys(gone))
+
+
+def _unknown_as_faults(conversion: Conversion, model: Shape) -> Iterator[Fault]:
+    for key in sorted(conversion.unknown_keys):
+        yield Fault((key,), f"no field of {model.name} takes this name", "unknown")
+    for key in sorted(conversion.partly_unknown_keys):
+        yield Fault((key,), f"the JSON has a name that no field of {model.name} takes", "unknown")
+
+
+def _is_same(old: PrefixState | None, new: PrefixState) -> bool:
+    return old is not None and old.values == new.values
+
+
+def _has_changed_since(old: PrefixState, new: PrefixState) -> bool:
+    """Return whether the keys have changed, even if a later change has brought their values back."""
+    return old.values != new.values or new.written_at > old.revision
 
 
 def _last_changed_first(unknown_keys: frozenset[str], state: PrefixState, old: Status) -> tuple[str, ...]:

@@ -10,17 +10,19 @@ from __future__ import annotations
 import logging
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Generic, Self, TypeVar
 
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.arguments import FilePath, plain_text, seconds_to_wait
 from minicloud.client.errors import ClientClosed, ClientError
 from minicloud.client.forks import Forked
+from minicloud.client.guesses import names_its_keywords
 from minicloud.client.mirrors import CATCH_UP_S
 from minicloud.client.mistakes import warn_if_threads_are_off
+from minicloud.client.settings.callbacks import ChangeCallback
 from minicloud.client.transports.interface import Signal, run
 from minicloud.common.services import check_service_name
 
@@ -37,6 +39,8 @@ _log = logging.getLogger("minicloud")
 class _LiveSettings(ABC, Generic[T]):
     """The base class of all live settings. See :meth:`SettingsMethods.settings` for the arguments."""
 
+    _is_blocking: ClassVar[bool]
+
     def __init__(
         self,
         keys: KeyMethods,
@@ -46,6 +50,8 @@ class _LiveSettings(ABC, Generic[T]):
         may_be_empty: Collection[str],
         cache: FilePath | None,
         service: str | None,
+        refuse_unknown: bool,
+        on_change: Callable[[T], object] | None,
     ) -> None:
         from minicloud.client.settings.shapes import shape_of_model
 
@@ -54,8 +60,13 @@ class _LiveSettings(ABC, Generic[T]):
         self._model = shape_of_model(model)
         self._prefixes = _checked_prefixes(prefixes)
         self._may_be_empty = _checked_may_be_empty(may_be_empty, self._prefixes)
-        self._cache_file = None if cache is None else os.path.abspath(cache)  # A daemon changes its folder.
+        # The path is made absolute, because a daemon changes its folder.
+        self._cache_file = None if cache is None else os.path.abspath(os.path.expanduser(cache))
         self._service = None if service is None else check_service_name(plain_text(service))
+        self._refuse_unknown = refuse_unknown
+        self._callback = None
+        if on_change is not None:
+            self._callback = ChangeCallback(on_change, self._transport, is_blocking=self._is_blocking)
 
         self._newest_follower: Follower | None = None
         """None until the start. In a forked child, the parent's until the child uses the settings."""
@@ -82,7 +93,7 @@ class _LiveSettings(ABC, Generic[T]):
             self._has_warned_of_end = True
             reason = "their client is closed" if self._transport.is_closed else "no event loop or thread follows them"
             _log.warning("The settings %s are stale for good: %s.", follower.keeper.label, reason)
-        settings: T = follower.keeper.status.accepted_conversion.settings
+        settings: T = follower.keeper.status.settings
         return settings
 
     @property
@@ -99,15 +110,20 @@ class _LiveSettings(ABC, Generic[T]):
 
     @property
     def is_stale(self) -> bool:
-        """Whether a change may have been missed, as on a mirror. A refused change does not count."""
-        return self._newest_follower is None or self._follower().is_stale
+        """Whether a change may have been missed, as on a mirror. A refused change does not count.
+
+        A forked process follows the keys only from its first use of the settings. If the keys have
+        changed by then, and are refused, it may have missed a valid change. Without a cache, it is
+        then stale until the keys are valid again.
+        """
+        return self._newest_follower is None or _may_lack_change(self._follower())
 
     def __repr__(self) -> str:
         follower = self._newest_follower  # Not ``_follower()``, which may start tasks in a child.
         if follower is None:
             return f"<{type(self).__name__}: {self._model.name}, not started>"
         revision = follower.keeper.status.accepted_revision
-        remark = ", stale" if follower.is_stale else ""
+        remark = ", stale" if _may_lack_change(follower) else ""
         return f"<{type(self).__name__}: {self._model.name} {follower.keeper.label} at revision {revision}{remark}>"
 
     # After a fork
@@ -128,6 +144,11 @@ class _LiveSettings(ABC, Generic[T]):
         self._wait_in_child(own, min(catch_up_s, self._keys._timeout_s))
         self._newest_follower = own
         return own
+
+    def _start_tasks_in_child(self, own: Follower) -> None:
+        own.start()
+        if self._callback is not None:
+            self._callback.resume(own)
 
     @abstractmethod
     def _start_in_child(self, inherited: Follower, own: Follower) -> None:
@@ -175,7 +196,7 @@ class _LiveSettings(ABC, Generic[T]):
         cache = None
         if self._cache_file is not None:
             cache = SettingsCache(self._cache_file, self._keys._router.configured, self._prefixes)
-        keeper = Keeper(self._model, self._prefixes, self._may_be_empty, cache)
+        keeper = Keeper(self._model, self._prefixes, self._may_be_empty, cache, self._refuse_unknown)
         follower = Follower(self._keys, self._prefixes, keeper, self._service)
         await follower.load()
         try:
@@ -183,6 +204,9 @@ class _LiveSettings(ABC, Generic[T]):
             await follower.wait_until_current(CATCH_UP_S)
             follower.check_running()
             self._newest_follower = follower
+            if self._callback is not None and not self._is_closed:
+                await self._callback.begin(follower)
+                follower.check_running()
             if self._is_closed:
                 raise ClientClosed("the settings were closed while they started")
         except BaseException:
@@ -219,6 +243,11 @@ class _LiveSettings(ABC, Generic[T]):
         await follower.sync(deadline - self._transport.now())
 
 
+def _may_lack_change(follower: Follower) -> bool:
+    # The second reason is no part of ``Follower.is_stale``, because no other node would cure it.
+    return follower.is_stale or follower.keeper.status.may_lack_valid_change
+
+
 def _checked_prefixes(prefixes: Sequence[str]) -> list[str]:
     checked = [plain_text(prefix) for prefix in prefixes]
     if not checked:
@@ -243,6 +272,8 @@ class Settings(_LiveSettings[T]):
 
     See :meth:`Client.settings`.
     """
+
+    _is_blocking = True
 
     def start(self) -> Self:
         """Read the settings, follow them until ``close()``, and return this object.
@@ -277,7 +308,7 @@ class Settings(_LiveSettings[T]):
         """Wait until ``current`` has every write that was acknowledged before this call.
 
         Raises InvalidSettings if the newest keys are refused, and otherwise the errors of
-        :meth:`Mirror.sync`. Each call lists the prefixes.
+        :meth:`Mirror.sync`. Each call lists the prefixes, and tries refused keys again.
         """
         run(self._sync(timeout_s))
 
@@ -288,7 +319,7 @@ class Settings(_LiveSettings[T]):
     def _start_in_child(self, inherited: Follower, own: Follower) -> None:
         for watch in inherited.watches:
             run(watch.stream.drop_inherited())
-        own.start()
+        self._start_tasks_in_child(own)
 
     def _wait_in_child(self, own: Follower, timeout_s: float) -> None:
         run(own.wait_until_current(timeout_s))
@@ -299,6 +330,8 @@ class AsyncSettings(_LiveSettings[T]):
 
     ``close``, ``wait`` and ``sync`` are coroutines, too. See :meth:`Client.settings`.
     """
+
+    _is_blocking = False
 
     async def start(self) -> Self:
         """See :meth:`Settings.start`."""
@@ -326,7 +359,7 @@ class AsyncSettings(_LiveSettings[T]):
 
     def _start_in_child(self, inherited: Follower, own: Follower) -> None:
         with suppress(RuntimeError):  # The child has no event loop. ``current`` warns of that.
-            own.start()
+            self._start_tasks_in_child(own)
 
     def _wait_in_child(self, own: Follower, timeout_s: float) -> None:
         """Do not block the event loop. The settings are stale until the follower has caught up."""
@@ -335,6 +368,7 @@ class AsyncSettings(_LiveSettings[T]):
 class SettingsMethods(KeyMethods):
     """Adds ``settings`` to a client. It is not in ``api``, because this package builds on that one."""
 
+    @names_its_keywords
     def settings(
         self,
         model: type[T],
@@ -342,6 +376,8 @@ class SettingsMethods(KeyMethods):
         may_be_empty: Collection[str] = (),
         cache: FilePath | None = None,
         service: str | None = None,
+        refuse_unknown: bool = False,
+        on_change: Callable[[T], object] | None = None,
     ) -> AsyncSettings[T]:
         """Return typed settings that follow the cluster, for a ``with`` block (``async with``, if
         asynchronous)::
@@ -352,20 +388,33 @@ class SettingsMethods(KeyMethods):
         ``model`` is a dataclass, an attrs class, a msgspec Struct or a pydantic model. It gets the
         keys under the prefixes as they were at one revision, except locks and keys that expire. If
         a change does not fit, ``current`` keeps the last valid settings, ``error`` says why, and
-        the logger ``minicloud`` warns once. No message contains a value. A prefix may have 8 MiB.
+        the logger ``minicloud`` warns once. Refused keys are tried again every 10 s, because they
+        may name a file that arrives later. No message contains a value. A prefix may have 8 MiB.
 
         - ``may_be_empty``: the prefixes that need not set any field. For the others, that is
           invalid, so a misspelt or deleted folder does not silently give you the defaults.
         - ``cache``: a file for the last valid keys, so that the program can start during an outage
           or while the keys are invalid. It is not encrypted, but only its owner can read it. A
           cache for other prefixes or servers is never used, and is replaced with a warning. If the
-          file is no cache at all, the start raises ValueError.
+          file is no cache at all, the start raises ValueError. ``~`` is the home folder.
         - ``service``: the name under which ``cloudctl rollout`` and the dashboard list this
           process. The token must be allowed to write under ``rollout/NAME/``. The record is deleted
           when the settings or the client are closed, or the program exits. If a signal kills the
           process, the record stays for a minute.
+        - ``refuse_unknown``: makes a key that no field takes invalid, and also such a name in a
+          key's JSON. So a misspelt name fails like a misspelt value. pydantic's ``extra="forbid"``
+          does not imply this. Without it, the log and ``cloudctl rollout`` warn of a key that
+          resembles an unset field. They also warn of a key that is ignored because it expires.
+        - ``on_change``: a function that gets the settings once before ``start()`` returns, and then
+          after each accepted change. The later calls come one at a time from a thread or task of
+          their own, so a slow function skips states, but never delays ``current``. An asynchronous
+          client awaits the result, and ``close()`` cancels that. If the function raises an error,
+          its type is logged, and the calls go on. The function may call ``sync()``, but not
+          ``start()``.
 
-        Only the process that has called ``start()`` writes the cache and the record.
+        Only the process that has called ``start()`` writes the cache and the record. A forked
+        process follows the keys, and calls ``on_change``, from its first use of the settings. It
+        reads its parent's cache, so it has the last valid settings even if the keys are invalid.
 
         Which field a key sets:
 
@@ -396,4 +445,13 @@ class SettingsMethods(KeyMethods):
         - The model's constraints and validators apply. If a text does not fit these rules, a
           field's "before" validator in pydantic still gets it, and may split ``a,b`` into a list.
         """
-        return AsyncSettings(self, model, prefixes, may_be_empty=may_be_empty, cache=cache, service=service)
+        return AsyncSettings(
+            self,
+            model,
+            prefixes,
+            may_be_empty=may_be_empty,
+            cache=cache,
+            service=service,
+            refuse_unknown=refuse_unknown,
+            on_change=on_change,
+        )

@@ -29,6 +29,12 @@ from minicloud.common.services import lock_of
 LEAVING_S = READ_TIMEOUT_S + 1.0
 """How long closing waits for the record's deletion. That is enough to give up on one silent server."""
 
+SHORTEST_PAUSE_S = 0.5
+"""The least time between two checks. The follower looks about once a second whether one is due."""
+
+PAUSE_SHARE = 0.25
+"""The pause between two checks, as a share of the time since the record last had news."""
+
 _log = logging.getLogger("minicloud")
 
 
@@ -45,6 +51,8 @@ class Reporter:
         self._record: InstanceRecord | None = None
         self._sent_record: InstanceRecord | None = None
         self._reported_at = -inf
+        self._pause_s = SHORTEST_PAUSE_S
+        self._changed_at = -inf
         self._news = Signal()
         self._cancel: Callable[[], object] = lambda: None
         self._is_running = False
@@ -54,14 +62,29 @@ class Reporter:
     @property
     def is_due(self) -> bool:
         """Whether it is time to read the keys, and to confirm that no change was missed."""
-        return self._transport.now() - self._reported_at >= records.RECORD_EVERY_S
+        return self._transport.now() - self._reported_at >= self._pause_s
 
     def report(self, status: Status) -> None:
-        """Publish the status soon, if the keys have changed or the record is due."""
-        if self.is_due or self._record is None or self._record.newest_revision != status.newest_revision:
-            self._record = _record_of(status, self._prefixes)
-            self._reported_at = self._transport.now()
-            self._news.notify()
+        """Publish the status soon, if it has news or the record is due.
+
+        ``rollout --wait`` needs a check from after its own start, and a pipeline starts it just
+        after a change. So the checks are frequent at first, and slow down to RECORD_EVERY_S.
+        """
+        now = self._transport.now()
+        record = _record_of(status, self._prefixes)
+        if self._has_news(record):
+            self._changed_at = now
+        elif not self.is_due:
+            return
+        self._record = record
+        self._reported_at = now
+        self._pause_s = min(max(PAUSE_SHARE * (now - self._changed_at), SHORTEST_PAUSE_S), records.RECORD_EVERY_S)
+        self._news.notify()
+
+    def _has_news(self, record: InstanceRecord) -> bool:
+        if self._record is None:
+            return True
+        return record != msgspec.structs.replace(self._record, checked_revision=record.checked_revision)
 
     def start(self) -> None:
         """Publish the reports until ``leave`` is called, the client is closed, or the program exits."""

@@ -1,74 +1,18 @@
 """Settings follow a simulated cluster, through its real routes."""
 
 import json
-import logging
-from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from pathlib import Path
 
 import pytest
 
-from minicloud.client import AsyncSettings, ClientClosed, InvalidSettings, Unauthorized, Unavailable
+from minicloud.client import ClientClosed, InvalidSettings, Unauthorized, Unavailable
+from minicloud.client.settings.following import RETRY_EVERY_S
 from minicloud.client.settings.keeping import Keeper
 from minicloud.client.settings.records import MAX_RECORD_NAMES, RECORD_EVERY_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER
-from tests.unit.cli.real_routes import simulated_cluster
-
-RECORDS = "rollout/shop/lock/instances/"
-
-
-@dataclass(eq=False)
-class Shop:
-    port: int
-    password: str = ""
-
-    def __post_init__(self) -> None:
-        if self.port < 0:
-            raise ValueError(self.password)
-
-
-class Program:
-    """A program's client, and another one that writes its settings."""
-
-    def __init__(self, network: Network) -> None:
-        self.network = network
-        self.kv = network.client(SERVER)
-        self.writer = network.client(SERVER)
-        self.node = network.servers[SERVER]
-
-    def start(self, *prefixes: str, **options: object) -> AsyncSettings[Shop]:
-        return self.network.result(self.kv.settings(Shop, *prefixes or ["a/"], **options).start())
-
-    def write(self, values: dict[str, object], **more: object) -> None:
-        """Write the keys in one transaction, and let the settings follow. None deletes a key."""
-        operations = [
-            {"delete": {"key": key}} if value is None else {"put": {"key": key, "value": str(value), **more}}
-            for key, value in values.items()
-        ]
-        self.network.result(self.writer.txn(then=operations))
-        self.network.pass_time(0.5)
-
-    def records(self) -> list[dict]:
-        self.network.pass_time(0.2)
-        return [json.loads(item.value) for item in self.network.result(self.writer.page(RECORDS)).items]
-
-    def lose_cluster(self) -> None:
-        del self.network.servers[SERVER]
-        self.network.cut(SERVER)
-
-    def regain_cluster(self) -> None:
-        self.network.servers[SERVER] = self.node
-
-
-@pytest.fixture
-def program(network: Network, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> Iterator[Program]:
-    caplog.set_level(logging.WARNING)
-    simulated_cluster(network, monkeypatch)
-    program = Program(network)
-    program.write({"a/port": 1, "b/password": 1})
-    yield program
-    network.result(program.kv.close())
+from tests.unit.client.settings.program import RECORDS, Program, Shop
 
 
 def test_a_transaction_across_prefixes_arrives_whole(network: Network, program: Program) -> None:
@@ -117,6 +61,67 @@ def test_keys_that_change_no_field_end_no_wait(network: Network, program: Progra
     program.write({"a/next": 2, "a/port": "01"})
     assert not network.result(live.wait(0))
     assert caplog.messages == ["No field of Shop takes 'a/next'."]
+
+
+def test_refuse_unknown_makes_a_misspelt_name_invalid(program: Program, caplog) -> None:
+    live = program.start(refuse_unknown=True, service="shop")
+    program.write({"a/port": 2, "a/other": 1})
+    assert (live.current.port, str(live.error)) == (1, "'a/other': no field of Shop takes this name (unknown)")
+    assert [str(live.error) in message for message in caplog.messages] == [True]
+    assert [(each["state"], each["refused_keys"]) for each in program.records()] == [("refused", ["a/other"])]
+    with pytest.raises(InvalidSettings, match="a/other"):
+        program.start(refuse_unknown=True)
+    program.write({"a/other": None})
+    assert (live.current.port, live.error) == (2, None)
+
+
+def test_refuse_unknown_looks_into_json_but_hides_its_names(program: Program) -> None:
+    program.write({"c/shop": '{"port": 1, "hunter2": 1}'})
+    model = make_dataclass("Mall", [("shop", Shop)])
+    assert program.start("c/", model=model).current.shop.port == 1
+    with pytest.raises(InvalidSettings) as caught:
+        program.start("c/", model=model, refuse_unknown=True)
+    assert str(caught.value) == "'c/shop': the JSON has a name that no field of Mall takes (unknown)"
+
+
+def needing(ready_ports: set[int], checked: list[int]) -> type:
+    """Return a model whose check depends on something other than the keys."""
+
+    class Checked(Shop):
+        def __post_init__(self) -> None:
+            checked.append(self.port)
+            assert self.port in ready_ports
+
+    return dataclass(Checked)
+
+
+def test_sync_tries_refused_keys_again_but_not_valid_ones(network: Network, program: Program, caplog) -> None:
+    ready_ports, checked = {1}, []
+    live = program.start(model=needing(ready_ports, checked), service="shop")
+    program.write({"a/port": 2})
+    (refused,) = program.records()
+    with pytest.raises(InvalidSettings):
+        network.result(live.sync())
+    ready_ports.add(2)
+    network.result(live.sync())
+    assert (live.current.port, live.error, len(caplog.messages)) == (2, None, 1)
+    (record,) = program.records()
+    assert (record["state"], record["revision"]) == ("current", refused["newest_revision"])
+    checked.clear()
+    network.result(live.sync())
+    assert checked == []
+
+
+@pytest.mark.thorough
+def test_refused_keys_are_tried_again_from_time_to_time(network: Network, program: Program, caplog) -> None:
+    ready_ports, checked = {1}, []
+    live = program.start(model=needing(ready_ports, checked))
+    program.write({"a/port": 2})
+    network.pass_time(RETRY_EVERY_S + 1)
+    assert (checked, len(caplog.messages)) == ([1, 2, 2], 1)
+    ready_ports.add(2)
+    assert network.result(live.wait(RETRY_EVERY_S + 1))
+    assert (live.current.port, live.error) == (2, None)
 
 
 def test_a_key_that_gets_a_ttl_no_longer_counts(program: Program, caplog) -> None:
@@ -215,6 +220,13 @@ def test_a_cache_for_other_prefixes_is_replaced_but_never_used(program: Program,
     assert list(json.loads(cache.read_bytes())["values"]) == ["a/", "b/"]
 
 
+def test_the_cache_may_be_in_the_home_folder(program: Program, tmp_path: Path, monkeypatch) -> None:
+    for variable in ("HOME", "USERPROFILE"):
+        monkeypatch.setenv(variable, str(tmp_path))
+    program.start(cache="~/shop.cache")
+    assert (tmp_path / "shop.cache").exists()
+
+
 def test_another_file_is_never_overwritten(program: Program, tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
     file.write_bytes(b"port: 1")
@@ -275,6 +287,23 @@ def test_the_record_lists_the_unknown_key_that_has_changed_last_first(program: P
     assert record["unknown_keys"][:3] == ["a/z", "a/y", "a/other0"]
     assert len(record["unknown_keys"]) == MAX_RECORD_NAMES
     assert record["reason"].startswith("no field takes 'a/other0', ")
+
+
+@pytest.mark.thorough
+def test_the_record_is_confirmed_often_after_a_change_and_later_rarely(network: Network, program: Program) -> None:
+    def checks_within(seconds: int) -> int:
+        revisions = set()
+        for _ in range(2 * seconds + 1):
+            revisions.add(program.records()[0]["checked_revision"])
+            network.pass_time(0.3)
+        return len(revisions) - 1
+
+    program.start(service="shop")
+    assert checks_within(3) >= 2
+    network.pass_time(5 * RECORD_EVERY_S)
+    assert checks_within(5) <= 1
+    program.write({"a/port": 2})
+    assert checks_within(3) >= 2
 
 
 def test_closing_the_client_deletes_the_record(network: Network, program: Program, caplog) -> None:

@@ -1,0 +1,87 @@
+"""``on_change`` with Twisted, on a simulated cluster. ``tests/cluster`` has the other clients."""
+
+import sys
+
+import pytest
+from twisted.internet.defer import CancelledError, Deferred
+
+from minicloud.client import Client
+from tests.support.scripted_servers import Network
+from tests.unit.cli.in_process import SERVER
+from tests.unit.client.settings.program import Program, Shop
+
+
+def test_only_the_start_and_accepted_changes_cause_a_call(network: Network, program: Program) -> None:
+    ports = []
+    live = program.start(on_change=lambda shop: ports.append(shop.port))
+    assert ports == [1]
+    for change in ({"a/other": 1}, {"a/port": "8o"}, {"a/port": "01"}, {"a/port": 2}):
+        program.write(change)
+    network.result(live.close())
+    program.write({"a/port": 3})
+    assert ports == [1, 2]
+
+
+def test_a_slow_call_delays_the_start_but_not_current_and_skips_states(network: Network, program: Program) -> None:
+    calls = {}
+    live = program.kv.settings(Shop, "a/", on_change=lambda shop: calls.setdefault(shop.port, Deferred()))
+    started = network.start(live.start())
+    network.pass_time(0.5)
+    program.write({"a/port": 2})
+    program.write({"a/port": 3})
+    assert (list(calls), live.current.port, started.called) == ([1], 3, False)
+    calls[1].callback(None)
+    network.result(started)
+    assert list(calls) == [1, 3]
+
+
+@pytest.mark.parametrize("fail", [int, sys.exit], ids=["ValueError", "SystemExit"])
+def test_an_error_is_logged_without_its_text_and_ends_nothing(program: Program, caplog, fail) -> None:
+    live = program.start(on_change=lambda shop: fail("hunter2"))
+    program.write({"a/port": 2})
+    assert (live.current.port, live.error, live.is_stale) == (2, None, False)
+    assert ["on_change of the settings under 'a/' has raised" in each for each in caplog.messages] == [True, True]
+    assert "hunter2" not in caplog.text
+
+
+def test_a_call_may_sync_and_close_the_settings(network: Network, program: Program, caplog) -> None:
+    synced = []
+
+    async def on_change(shop: Shop) -> None:
+        await live.sync()
+        synced.append(live.current.port)
+        if shop.port == 2:
+            await live.close()
+
+    live = program.kv.settings(Shop, "a/", service="shop", on_change=on_change)
+    network.result(live.start())
+    program.write({"a/port": 2})
+    program.write({"a/port": 3})
+    assert (synced, live.current.port, program.records(), caplog.messages) == ([1, 2], 2, [], [])
+
+
+def test_closing_cancels_a_call_quietly(network: Network, program: Program, caplog) -> None:
+    cancelled = []
+    live = program.start(on_change=lambda shop: Deferred(cancelled.append) if shop.port == 2 else None)
+    program.write({"a/port": 2})
+    network.result(live.close())
+    assert (len(cancelled), caplog.messages) == (1, [])
+
+
+def test_a_start_can_be_cancelled_during_the_first_call(network: Network, program: Program, caplog) -> None:
+    started = network.start(program.kv.settings(Shop, "a/", service="shop", on_change=lambda _: Deferred()).start())
+    network.pass_time(0.5)
+    started.cancel()
+    with pytest.raises(CancelledError):
+        network.result(started)
+    assert (program.records(), caplog.messages) == ([], [])
+
+
+def test_a_function_that_cannot_be_called_is_refused_at_once() -> None:
+    async def awaits(shop: Shop) -> None:
+        """Do nothing."""
+
+    with pytest.raises(TypeError, match="plain function"):
+        Client(SERVER).settings(Shop, "a/", on_change=awaits)
+    with pytest.raises(TypeError, match="takes the settings, not str"):
+        Client(SERVER).settings(Shop, "a/", on_change="reload")
