@@ -19,6 +19,7 @@ from attrs import evolve, field, frozen
 from minicloud.client.settings import defaults
 from minicloud.client.settings.faults import Fault
 from minicloud.client.settings.fields import ModelField, set_argument
+from minicloud.client.settings.generated import Generated
 from minicloud.client.settings.matching import Entry, is_taken, match_field, match_item
 from minicloud.client.settings.scalars import is_utf8, read_scalar, untyped
 from minicloud.client.settings.shapes import ANY_DICT, Form, Shape, narrowed_to_default
@@ -39,9 +40,17 @@ class Conversion:
     unknown_keys: frozenset[str] = frozenset()
     partly_unknown_keys: frozenset[str] = frozenset()
     """The keys whose JSON has a name that no field takes."""
+    hints: tuple[str, ...] = ()
+    """One sentence for each unknown key that may be a misspelt one."""
 
 
-def convert(model: Shape, values: Mapping[str, Mapping[str, bytes]], may_be_empty: Collection[str] = ()) -> Conversion:
+def convert(
+    model: Shape,
+    values: Mapping[str, Mapping[str, bytes]],
+    may_be_empty: Collection[str] = (),
+    *,
+    generated: Generated | None = None,
+) -> Conversion:
     """Build the settings from the keys of each prefix."""
     try:
         return _convert(model, values, may_be_empty)
