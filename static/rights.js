@@ -5,7 +5,7 @@ import { getJson, isRequestError, isUnauthorized, READ_TIMEOUT_MS, token } from 
 const RETRY_MS = 5000;
 const UNKNOWN = { role: "none", prefixes: [], read_prefixes: [] };
 
-/** The response of /rights. */
+/** The response of /rights, and `readsAllKeys`. */
 let current = UNKNOWN;
 let retryTimer = 0;
 let wasAccepted = false;
@@ -22,6 +22,7 @@ async function load() {
   clearTimeout(retryTimer);
   try {
     found = await getJson("rights", AbortSignal.timeout(READ_TIMEOUT_MS));
+    if (found.prefixes?.length > 0) found.readsAllKeys = await mayListAllKeys();
   } catch (error) {
     if (!isRequestError(error)) throw error;
     if (isUnauthorized(error)) found = { ...UNKNOWN, isRejected: true };
@@ -33,6 +34,17 @@ async function load() {
   // base.css hides the classes "for-admin" and "for-writers" accordingly.
   document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";
   listeners.forEach((listener) => listener());
+}
+
+/** Without the setting auth_reads, a node shows all keys to every token. /rights does not tell, so we try it. */
+async function mayListAllKeys() {
+  try {
+    await getJson("kv?keys_only=true&limit=1&stale=true", AbortSignal.timeout(READ_TIMEOUT_MS));
+    return true;
+  } catch (error) {
+    if (error.code !== "forbidden") throw error;
+    return false;
+  }
 }
 
 /** Calls `listener()` whenever the rights were read. */
@@ -64,7 +76,7 @@ function isLimited() {
   return current.role === "application";
 }
 
-/** Returns the prefixes that the token may read; none if it reaches all keys. */
+/** Returns the prefixes of the token; none if it reaches all keys. */
 export function ownPrefixes() {
   return [...current.prefixes, ...current.read_prefixes];
 }
@@ -73,8 +85,14 @@ function isWithin(prefixes, key) {
   return prefixes.length === 0 || prefixes.some((prefix) => key.startsWith(prefix));
 }
 
+/** Whether a key is under the token's prefixes. The history needs that, even where anybody may read the key. */
 export function reaches(key) {
   return isWithin(ownPrefixes(), key);
+}
+
+/** Whether the node shows this token a key, or the keys and locks under a prefix. */
+export function mayRead(key) {
+  return current.readsAllKeys || reaches(key);
 }
 
 export function mayWrite(key) {

@@ -51,9 +51,9 @@ async function askAndDelete() {
   if (isBusy || prefix === null || !(await mayRemoveFolder(prefix))) return;
   isBusy = true;
   try {
-    const { warning, mayUndo } = await risksOfDeleting(prefix);
-    const since = await confirmedAt(prefix, warning);
-    if (since !== null) await deleteFolder(prefix, mayUndo, since);
+    const risks = await risksOfDeleting(prefix);
+    const since = await confirmedAt(prefix, risks);
+    if (since !== null) await deleteFolder(prefix, risks.mayUndo, since);
   } catch (error) {
     if (!isRequestError(error)) throw error;
     say("bad", `Nothing was deleted. ${readFailure(error, "folder", () => say("none", ""))}`);
@@ -67,15 +67,15 @@ async function askAndDelete() {
  * third question, because a folder that a program keeps filling could then never be deleted.
  * Returns the revision at which the keys were last counted, or null if the user has declined.
  * @param {string} prefix
- * @param {string} warning
+ * @param {import("./folder-risks.js").Risks} risks
  */
-async function confirmedAt(prefix, warning) {
+async function confirmedAt(prefix, { warning, remark = "" }) {
   const shown = await countKeys(prefix);
-  if (!(await confirmDeleteFolder(prefix, shown.count, warning))) return null;
+  if (!(await confirmDeleteFolder(prefix, shown.count, { warning, remark }))) return null;
   const now = await countKeys(prefix);
   if (now.count <= shown.count) return now.revision;
   const growth = `Nothing is deleted yet: the folder has grown by ${keyCount(now.count - shown.count)}.`;
-  const isConfirmed = await confirmDeleteFolder(prefix, now.count, `${growth} ${warning}`, enteredNote());
+  const isConfirmed = await confirmDeleteFolder(prefix, now.count, { warning: `${growth} ${warning}`, remark }, enteredNote());
   return isConfirmed ? now.revision : null;
 }
 

@@ -8,7 +8,7 @@ import { showText } from "../keys/names.js";
 import { holderOf, waitersOf } from "../keys/ties.js";
 import { keyLink, rowButton, startPrefix, tableRow } from "./parts.js";
 import { poll } from "../poll.js";
-import { clusterHasTokens, mayEndLease, mayWrite } from "../rights.js";
+import { clusterHasTokens, mayEndLease, mayRead, mayWrite } from "../rights.js";
 import { age, count, DASH } from "../text.js";
 import { followSwitch } from "../values/masks.js";
 
@@ -26,11 +26,12 @@ let failure = "";
 const say = (level, text) => showMessage("locks-message", level, text);
 
 export function startLocks() {
-  prefix = startPrefix("locks", () => {
+  const onPrefix = () => {
     for (const list of LISTS) Object.assign(list, { cursors: [], rows: new Map() });
     say("none", (failure = ""));
     restart();
-  });
+  };
+  prefix = startPrefix("locks", onPrefix, mayRead);
   document.addEventListener("visibilitychange", restart);
   for (const list of LISTS) {
     const turn = (cursors) => {

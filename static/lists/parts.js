@@ -6,9 +6,9 @@ import { onRights, ownPrefixes, reaches } from "../rights.js";
 
 /**
  * Calls `onChange()` when the view appears or disappears, and when its prefix or the token changes. The first call waits for the rights.
- * Returns a function that returns the prefix.
+ * `mayList(prefix)` tells whether the token may list a prefix in this view. Returns a function that returns the prefix.
  */
-export function startPrefix(view, onChange) {
+export function startPrefix(view, onChange, mayList = reaches) {
   const field = $(`${view}-prefix`);
   let [prefix, typed] = [null, ""];
   let wasHidden = $(view).hidden;
@@ -30,7 +30,7 @@ export function startPrefix(view, onChange) {
     $(`${view}-prefixes`).replaceChildren(...(buttons.length > 0 ? ["The token reaches", ...buttons] : []));
     const draft = field.value;
     const isTyping = draft !== (prefix ?? "");
-    use(reaches(typed) ? typed : ownPrefixes()[0]);
+    use(mayList(typed) ? typed : ownPrefixes()[0]);
     if (isTyping) field.value = draft;
   });
   return () => prefix;

@@ -31,6 +31,7 @@ import { forgetSuggestions, suggestFor } from "./suggestions.js";
  * @property {string} summary
  * @property {HTMLElement[]} [boxes] One element for each change.
  * @property {string} [warning]
+ * @property {string} [remark] A quiet note.
  * @property {HTMLElement[]} [controls] They lead to another job, such as "Choose keys…".
  * @property {Write} [write] Absent if there is nothing to write.
  */
@@ -177,10 +178,11 @@ async function loadPreview() {
 }
 
 /** @param {Preview} preview */
-function showPreview({ summary, boxes = [], warning = "", controls = [], write }) {
+function showPreview({ summary, boxes = [], warning = "", remark = "", controls = [], write }) {
   offered = write;
   showMessage("pair-message", "none", summary);
   setText("pair-warning", warning);
+  setText("pair-remark", remark);
   changeList.replaceChildren(...boxes);
   changeList.hidden = boxes.length === 0;
   offerSwitch();

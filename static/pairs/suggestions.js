@@ -2,7 +2,7 @@
 
 import { isRequestError, listKeys } from "../api.js";
 import { $ } from "../dom.js";
-import { ownPrefixes, reaches } from "../rights.js";
+import { mayRead, ownPrefixes } from "../rights.js";
 import { folderOf } from "./parts.js";
 
 /** @import { Kind } from "./dialog.js" */
@@ -28,7 +28,7 @@ export async function suggestFor(text, kind) {
   const folder = folderOf(text);
   if (folder === listed) return;
   listed = folder;
-  const names = reaches(folder) ? await namesIn(folder, kind) : ownPrefixes();
+  const names = mayRead(folder) ? await namesIn(folder, kind) : ownPrefixes();
   if (folder === listed) $("pair-suggestions")?.replaceChildren(...names.map((name) => new Option("", name)));
 }
 

@@ -1,7 +1,7 @@
 // Reads the records and stopping marks of all services that the token may read.
 
 import { getJson, READ_TIMEOUT_MS } from "../api.js";
-import { ownPrefixes, reaches } from "../rights.js";
+import { mayRead, ownPrefixes } from "../rights.js";
 import { SERVICES_PREFIX } from "./records.js";
 
 /** @import { Item } from "./records.js" */
@@ -14,7 +14,7 @@ const KEYS_PER_PAGE = 1000;
  * @returns {string[]}
  */
 export function readablePrefixes() {
-  if (reaches(SERVICES_PREFIX)) return [SERVICES_PREFIX];
+  if (mayRead(SERVICES_PREFIX)) return [SERVICES_PREFIX];
   return ownPrefixes().filter((/** @type {string} */ prefix) => prefix.startsWith(SERVICES_PREFIX));
 }
 

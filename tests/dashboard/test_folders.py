@@ -195,7 +195,8 @@ async def test_a_token_deletes_only_folders_that_it_may_write_whole(node: Node, 
     assert not await keys.is_visible("delete-folder")
     await keys.open_folder("db/")
     await keys.page.click("delete-folder")
-    await keys.page.until_text("question-warning", "only if a history rule covers")
+    await keys.page.until_text("question-remark", "only if a history rule covers")
+    assert await keys.page.text("question-warning") == ""
     await confirm(keys, "Deleted 1 key")
     await keys.page.click("undo-folder")
     await confirm(keys, "Changes to 1 key undone")

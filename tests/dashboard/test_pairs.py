@@ -273,7 +273,8 @@ async def test_a_token_copies_from_a_prefix_that_it_only_reads(node: Node, brows
     await keys.click("pair-write", "Copied", "pair-outcome")
     assert values_in(node, "sandbox/") == STAGING
     await keys.page.click("pair-undo")
-    await keys.page.until_text("question-warning", "If a key keeps no history, it is deleted for good.")
+    await keys.page.until_text("question-remark", "Your token may not read the rules.")
+    assert await keys.page.text("question-warning") == ""
 
 
 @pytest_twisted.ensureDeferred
