@@ -172,11 +172,12 @@ WITH_REPOSITORY = """\
 mkdir /srv/packages
 ln -s /mnt/packages/* /srv/packages
 rm -f /srv/packages/minicloud-*
-export PYTHONPATH=/srv/packages
+export PYTHONPATH=/srv/packages PIP_NO_DEPS=1
 git config --system safe.directory '*'
 REPOSITORY=file:///mnt/repository
 """
-"""Hides the borrowed environment's own minicloud. pip would otherwise remove that instead of the one in /opt."""
+"""Hides the borrowed environment's own minicloud. pip would otherwise remove that instead of the one in /opt.
+The dependencies are borrowed, too, so the upgrade downloads none."""
 
 SHOW_STATE = """\
 node() { curl -sS --cacert prod/client/ca.pem --oauth2-bearer "$(cat prod/client/token)" "https://10.0.0.1:9001$1"; }

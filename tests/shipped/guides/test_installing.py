@@ -130,11 +130,28 @@ def test_a_cluster_runs_without_a_checkout(
 
 
 def upgrade_of_production(scripts: Path) -> list[str]:
-    """Return the command that upgrades a node, for another environment and without systemd."""
+    """Return the command that upgrades a node, for another environment and without systemd.
+
+    It prints the calls of systemctl. It downloads no dependencies, because the environment borrows them.
+    """
     if sys.platform == "win32":
         pytest.skip("the commands are for a POSIX shell")
     (text,) = (each.block.text for each in examples("docs/upgrading.md") if each.block.mark == "systemd-upgrade")
-    return ["sh", "-ec", "systemctl() { :; }\n" + text.replace("/opt/minicloud/bin", str(scripts))]
+    prelude = 'systemctl() { echo "systemctl $1"; }\nexport PIP_NO_DEPS=1\n'
+    # No -e, because a terminal goes on after a failed command.
+    return ["sh", "-c", prelude + text.replace("/opt/minicloud/bin", str(scripts))]
+
+
+@pytest.mark.always
+def test_an_upgrade_leaves_the_node_running_if_the_download_fails(tmp_path: Path) -> None:
+    scripts = Path(sys.executable).parent
+    variables = offline(REPOSITORY=(tmp_path / "missing").as_uri(), COMMIT="main", TMPDIR=str(tmp_path))
+    done = subprocess.run(
+        upgrade_of_production(scripts), env=variables, capture_output=True, text=True, timeout=READY_LIMIT_S, check=False
+    )
+    assert done.returncode != 0
+    assert "git clone" in done.stderr
+    assert "systemctl" not in done.stdout
 
 
 @pytest.mark.parametrize(
