@@ -1,10 +1,13 @@
 """The table of the largest requests has every route. The benchmark runs it."""
 
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
-from tests.bench.route_table import TABLE, Ask
+from minicloud.web.forwarding.batches import decode_batch
+from minicloud.web.limits import MAX_BATCH_BYTES, MAX_BATCH_WRITES
+from tests.bench.route_table import TABLE, Ask, batch
 from tests.bench.routes import CLOSED, Measurement, faults_of
 
 
@@ -18,6 +21,14 @@ def test_every_route_of_both_apis_has_its_largest_request_in_the_table(scripted)
     }
     assert "PUT /kv/{key}" in served and "PUT /v1/txn" in served
     assert {row.route for row in TABLE} == served, "add the route to tests/bench/route_table.py"
+
+
+def test_the_largest_batch_is_within_the_limits_of_its_route():
+    stage = SimpleNamespace(authorization=b"Bearer token", member_proof="proof")
+    largest = batch(stage, MAX_BATCH_WRITES).body
+    assert all(write.fits_batch() for write in decode_batch(largest).writes)
+    # One more write must be refused for the count, not for the size.
+    assert len(batch(stage, MAX_BATCH_WRITES + 1).body) <= MAX_BATCH_BYTES
 
 
 @pytest.mark.parametrize(
