@@ -147,7 +147,12 @@ def test_an_upgrade_leaves_the_node_running_if_the_download_fails(tmp_path: Path
     scripts = Path(sys.executable).parent
     variables = offline(REPOSITORY=(tmp_path / "missing").as_uri(), COMMIT="main", TMPDIR=str(tmp_path))
     done = subprocess.run(
-        upgrade_of_production(scripts), env=variables, capture_output=True, text=True, timeout=READY_LIMIT_S, check=False
+        upgrade_of_production(scripts),
+        env=variables,
+        capture_output=True,
+        text=True,
+        timeout=READY_LIMIT_S,
+        check=False,
     )
     assert done.returncode != 0
     assert "git clone" in done.stderr
