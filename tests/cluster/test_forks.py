@@ -294,3 +294,56 @@ try:
 finally:
     assert kv.count("rollout/app/") == 0
 """)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("has_cache", "seen"), [(True, (2, False)), (False, (1, True))])
+def test_an_idle_child_has_the_last_valid_settings_or_is_stale(run, tmp_path, has_cache, seen):
+    run(f"""{SETTINGS}
+import logging
+logging.disable(logging.WARNING)
+live = kv.settings(App, "app/", cache={str(tmp_path / "cache") if has_cache else None!r}).start()
+reading, writing = os.pipe()
+if child := os.fork():
+    kv["app/k"] = "2"
+    live.sync()
+    kv["app/k"] = "typo"
+    os.write(writing, b"!")
+    sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+os.close(writing)
+os.read(reading, 1)
+try:
+    live.sync()
+except InvalidSettings:
+    assert (live.current.k, live.is_stale) == {seen}
+else:
+    raise AssertionError("the typo is not refused")
+""")
+
+
+@pytest.mark.thorough
+def test_on_change_is_called_in_the_parent_and_in_a_child_that_uses_the_settings(run):
+    run(f"""{SETTINGS}
+import threading
+calls = []
+
+def on_change(app):
+    live.sync()
+    calls.append((app.k, threading.current_thread() is threading.main_thread()))
+
+def until_called():
+    while len(calls) < 2:
+        time.sleep(0.01)
+    assert calls == [(1, True), (2, False)]
+
+def child():
+    kv["app/k"] = "2"
+    live.sync()
+    until_called()
+
+live = kv.settings(App, "app/", on_change=on_change)
+with live:
+    assert calls == [(1, True)]
+    in_child(child)
+    until_called()
+""")

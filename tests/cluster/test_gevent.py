@@ -185,3 +185,42 @@ for turns in range(1, 9):
         join(fork(child))
     assert writer.get() == turns
 """)
+
+
+def test_on_change_outlives_a_timeout_and_runs_once_in_each_process(run):
+    run("""
+import dataclasses, logging.handlers
+from gevent.event import Event
+logged = logging.handlers.BufferingHandler(10)
+logging.getLogger("minicloud").addHandler(logged)
+calls, gate = [], Event()
+
+def on_change(app):
+    calls.append(app.k)
+    if app.k == 2:
+        raise gevent.Timeout
+    if app.k == 3:
+        gate.wait()
+
+def change_to(k):
+    kv["app/k"] = str(k)
+    live.sync()
+    until(lambda: k in calls)
+
+def child():
+    kv["app/k"] = "4"
+    gate.set()
+    change_to(4)
+    assert calls.count(4) == 1 and calls[-1] == 4, calls
+
+kv["app/k"] = "1"
+with kv.settings(dataclasses.make_dataclass("App", [("k", int)]), "app/", on_change=on_change) as live:
+    change_to(2)
+    change_to(3)
+    assert any("has raised Timeout" in record.getMessage() for record in logged.buffer)
+    join(fork(child))
+    live.sync()
+    assert (live.current.k, calls) == (4, [1, 2, 3])
+    gate.set()
+    until(lambda: calls == [1, 2, 3, 4])
+""")

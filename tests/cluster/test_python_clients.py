@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
 from datetime import timedelta
 from itertools import product
 from math import inf
@@ -480,6 +481,43 @@ assert os.waitpid(child, 0)[1] == 0 and len(deletes) == 1
 def test_a_process_that_was_forked_during_a_block_does_not_hold_the_lock(child: str) -> None:
     """It can acquire the lock later. If it only leaves the block, its parent still holds the lock."""
     subprocess.run([sys.executable, "-c", FORKS_IN_BLOCK, child], check=True, timeout=TIMEOUT_S)
+
+
+@dataclass
+class Shop:
+    port: int
+
+
+def test_asyncio_awaits_on_change_which_outlives_a_cancelled_task_but_not_its_loop(server: str, caplog) -> None:
+    async def main() -> None:
+        ports: asyncio.Queue[int] = asyncio.Queue()
+
+        async def on_change(shop: Shop) -> None:
+            await ports.put(shop.port)
+            if shop.port == 2:
+                worker = asyncio.create_task(asyncio.sleep(TIMEOUT_S))
+                worker.cancel()
+                await worker
+            if shop.port == 3:
+                await asyncio.Event().wait()
+
+        kv = AsyncClient(server, timeout_s=TIMEOUT_S)
+        await kv.put("on-change/port", "1")
+        await kv.settings(Shop, "on-change/", on_change=on_change).start()
+        assert ports.get_nowait() == 1
+        for port in (2, 3):
+            await kv.put("on-change/port", str(port))
+            assert await asyncio.wait_for(ports.get(), TIMEOUT_S) == port
+
+    asyncio.run(main())
+    assert caplog.text.count("has raised CancelledError") == 1
+
+
+def test_the_blocking_client_warns_of_a_coroutine_from_on_change(server: str, caplog) -> None:
+    with Client(server, timeout_s=TIMEOUT_S) as kv:
+        kv.put("on-change/port", "1")
+        with kv.settings(Shop, "on-change/", on_change=lambda shop: asyncio.sleep(0)):
+            assert "only an asynchronous client can await" in caplog.text
 
 
 WITHOUT_TWISTED = """

@@ -141,9 +141,14 @@ ORDERING_PROGRAMS = _by_name(
 )
 """The programs that bring about a rare order of requests."""
 
-SETTINGS_PROGRAMS = _by_name(typed_settings.follow_settings, typed_settings.change_settings)
+SETTINGS_PROGRAMS = _by_name(
+    typed_settings.follow_settings,
+    typed_settings.follow_settings_strictly,
+    typed_settings.change_settings,
+    typed_settings.misspell_setting,
+)
 
-ENDLESS = (*FOLLOWERS, typed_settings.follow_settings.__name__)
+ENDLESS = (*FOLLOWERS, typed_settings.follow_settings.__name__, typed_settings.follow_settings_strictly.__name__)
 """The programs that go on until the run ends."""
 
 ALL_PROGRAMS = PROGRAMS | SETTINGS_PROGRAMS | LASTING_PROGRAMS | ORDERING_PROGRAMS

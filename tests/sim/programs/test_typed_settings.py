@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from minicloud.client.prefix_reader import PrefixReader
+from minicloud.client.settings.callbacks import ChangeCallback
 from minicloud.client.settings.following import Follower
 from tests.sim.plan import Plan, Request
 from tests.sim.programs.plan import QUICK_TIMERS
@@ -38,3 +39,11 @@ def test_a_skipped_step_is_noticed(monkeypatch, owner, step):
 
     monkeypatch.setattr(owner, step, skip)
     assert run_plan(busy_plan()).violation in (TRUE_SETTINGS, FRESH_SETTINGS)
+
+
+def test_a_missing_call_of_on_change_is_noticed(monkeypatch):
+    async def call_once(callback, follower):
+        await callback._call(follower)
+
+    monkeypatch.setattr(ChangeCallback, "begin", call_once)
+    assert "on_change" in run_plan(busy_plan()).detail

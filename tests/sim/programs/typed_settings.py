@@ -23,8 +23,15 @@ WRITERS = 6
 CHANGES = 4
 """How many transactions each writer sends."""
 
+SLOW_CALL_S = 0.15
+"""Longer than the pauses of a writer, so that ``on_change`` skips states."""
+
 TRUE_SETTINGS = "settings show only valid states that existed, in their order"
 FRESH_SETTINGS = "settings are current, refused or stale"
+TOLD_SETTINGS = "on_change gets the settings in order, one call at a time"
+
+MISSPELT = f"{FOLDERS[0]}lefft"
+"""A key that no field takes."""
 
 
 @frozen
@@ -81,10 +88,13 @@ class SettingsReader(FollowingProgram):
         elif None not in self._pairs_since(self._index):
             raise Violation(HAS_REASON, f"{self.who} refuses valid settings: {error}")
 
+    def _options(self) -> dict[str, object]:
+        return {"may_be_empty": self._folders}
+
     async def follow(self) -> None:
         program = self.program
         self._index = self.log.newest
-        async with program.kv.settings(Pair, *self._folders, may_be_empty=self._folders) as live:
+        async with program.kv.settings(Pair, *self._folders, **self._options()) as live:
             self._live = live
             self.has_begun = True
             while not program.fleet.is_ending:
@@ -125,6 +135,64 @@ class SettingsReader(FollowingProgram):
         self.program.fleet.world.reached.add("settings that sync")
 
 
+class StrictReader(SettingsReader):
+    """Refuses unknown keys, and has an ``on_change`` that is sometimes slow."""
+
+    def __init__(self, program: Program) -> None:
+        super().__init__(program)
+        self._told: Pair | None = None
+        self._unchecked_calls: list[Pair] = []
+        self._told_index = 0
+        """``on_change`` must not get a state before this entry."""
+        self._is_in_call = False
+        self._has_overlapping_calls = False
+
+    def _options(self) -> dict[str, object]:
+        return super()._options() | {"refuse_unknown": True, "on_change": self._on_change}
+
+    def _pair_in(self, state: State) -> Pair | None:
+        return None if MISSPELT in permanent_values_of(state, PREFIX) else super()._pair_in(state)
+
+    def lacks(self) -> str:
+        if self._live is not None and self._told is not self._live.current:
+            return f"on_change of {self.who} has got {self._told}, not {self._live.current}"
+        return super().lacks()
+
+    async def _on_change(self, pair: Pair) -> None:
+        """Only take notes: the settings would log a Violation from here, and go on."""
+        self._has_overlapping_calls |= self._is_in_call
+        self._is_in_call = True
+        self._told = pair
+        self._unchecked_calls.append(pair)
+        try:
+            await self.program.pause(self.program.random.choice((0.0, SLOW_CALL_S)))
+        finally:
+            self._is_in_call = False
+
+    def _check(self) -> None:
+        super()._check()
+        if self._has_overlapping_calls:
+            raise Violation(TOLD_SETTINGS, f"two calls of on_change of {self.who} have overlapped")
+        for pair in self._unchecked_calls:
+            pairs = self._pairs_since(self._told_index)
+            if pair not in pairs:
+                raise Violation(TOLD_SETTINGS, f"{self.who} gets {pair}, which no state has since {self._told_index}")
+            self._told_index += pairs.index(pair)
+        self._unchecked_calls.clear()
+
+
+async def follow_settings_strictly(program: Program) -> None:
+    """See StrictReader."""
+    await StrictReader(program).run()
+
+
+async def misspell_setting(program: Program) -> None:
+    """Store a key that no field takes, and delete it a little later."""
+    await program.write("misspell a setting", lambda note: program.kv.put(MISSPELT, "1", note=note))
+    await program.pause(program.random.uniform(0.0, LOOK_S))
+    await program.write("delete a misspelt setting", lambda note: program.kv.delete(MISSPELT, note=note))
+
+
 async def follow_settings(program: Program) -> None:
     """See SettingsReader."""
     await SettingsReader(program).run()
@@ -153,9 +221,10 @@ async def change_settings(program: Program) -> None:
 
 
 def settings_requests(random: Random, length_s: float) -> list[Request]:
-    """Return two readers that begin early, and writers at any time."""
+    """Return three readers that begin early, and writers at any time."""
     starts = [(random.uniform(0.0, 0.5), follow_settings) for _ in range(2)]
     starts += [(random.uniform(0.0, length_s), change_settings) for _ in range(WRITERS)]
+    starts += [(random.uniform(0.0, 0.5), follow_settings_strictly), (random.uniform(0.0, length_s), misspell_setting)]
     return [
         Request(at_s, kind.__name__, "k0", random.random(), ttl_ms=400, amount=random.random()) for at_s, kind in starts
     ]
