@@ -47,7 +47,7 @@ class Follower:
         """Wakes the task ``_follow``."""
 
         # Watches
-        self.watches = [PrefixWatch(keys, prefix, self._news) for prefix in prefixes]
+        self.watches = [PrefixWatch(keys, prefix, self._news, keeper.expiry_hint) for prefix in prefixes]
         self._handled: list[PrefixState | None] = [None] * len(prefixes)
         """The state of each watch when we last caught up with it."""
         self._current_at = -inf

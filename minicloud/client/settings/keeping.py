@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import inf
 from typing import Any
 
@@ -14,6 +14,8 @@ from minicloud.client.prefix_reader import PrefixState, revision_of_change
 from minicloud.client.settings.cache import SettingsCache
 from minicloud.client.settings.conversion import Conversion, convert
 from minicloud.client.settings.faults import Fault, explain, list_keys
+from minicloud.client.settings.generated import Generated
+from minicloud.client.settings.names import expiring_hints
 from minicloud.client.settings.shapes import Shape
 
 _log = logging.getLogger("minicloud")
@@ -35,7 +37,9 @@ class Status:
     refusal: InvalidSettings | None = None
     """Set while the newest keys are invalid."""
     unknown_keys: tuple[str, ...] = ()
-    """The newest keys that no field takes. Those that have changed last come first."""
+    """The newest keys that no field takes, in the order of the record's ``unknown_keys``."""
+    expiry_hints: Mapping[str, str] = field(factory=dict)
+    """The result of ``Keeper.expiry_hint`` for each key that expires."""
     may_lack_valid_change: bool = False
     """Whether a forked child has found only invalid keys, which have changed since the fork."""
 
@@ -48,6 +52,11 @@ class Status:
     def has_settings(self) -> bool:
         """Whether any keys were valid so far."""
         return self.accepted is not None
+
+    @property
+    def hints(self) -> list[str]:
+        """One sentence for each key that sets no field, although it seems meant to."""
+        return [*self.newest_conversion.hints, *filter(None, self.expiry_hints.values())]
 
     def changed_keys(self) -> set[str]:
         """Return the keys in which the newest state differs from the accepted one."""
@@ -76,6 +85,7 @@ class Keeper:
     _cache: SettingsCache | None = None
     _refuse_unknown: bool = False
     status: Status = field(factory=Status)
+    _generated: Generated = field(factory=Generated)
     _parents_cache: SettingsCache | None = None
     """In a forked child, the cache that it only reads."""
     _forked_with: PrefixState | None = None
@@ -103,7 +113,8 @@ class Keeper:
 
     def take(self, state: PrefixState) -> None:
         """Accept or refuse the newest keys. Refused keys are tried again, but valid ones are not."""
-        old = self.status
+        old = evolve(self.status, expiry_hints=self._expiry_hints_for(state))
+        _log_new_hints(self.status, old)
         if old.refusal is None and _is_same(old.newest, state):
             self.status = evolve(old, accepted=state, newest=state)
         elif self._forked_with is not None and _has_changed_since(self._forked_with, state):
@@ -117,6 +128,17 @@ class Keeper:
         assert self.status.newest is not None, "a refusal follows a read"
         self._judge(self.status, self.status.newest)
 
+    def expiry_hint(self, key: str) -> str:
+        """Return the warning for a key that expires. It is empty if no field would take the key."""
+        try:
+            return "".join(expiring_hints(self._model, self._prefixes, [key]))
+        except RecursionError:  # The key is nested too deeply to set a field.
+            return ""
+
+    def _expiry_hints_for(self, state: PrefixState) -> dict[str, str]:
+        known = self.status.expiry_hints
+        return {key: known[key] if key in known else self.expiry_hint(key) for key in sorted(state.temporary_keys)}
+
     def _judge(self, old: Status, state: PrefixState) -> None:
         conversion = self._convert(state)
         revision = old.newest_revision if _is_same(old.newest, state) else revision_of_change(state, old.newest)
@@ -126,7 +148,7 @@ class Keeper:
             newest_conversion=conversion,
             newest_revision=revision,
             refusal=None,
-            unknown_keys=_last_changed_first(conversion.unknown_keys, state, old),
+            unknown_keys=_rank_unknown_keys(conversion, state, old),
         )
         if conversion.faults:
             new = self._with_parents_cache(new, until=state.revision) or new
@@ -179,7 +201,7 @@ class Keeper:
             self._cache.move_to(servers)
 
     def _convert(self, state: PrefixState) -> Conversion:
-        conversion = convert(self._model, state.values, self._may_be_empty)
+        conversion = convert(self._model, state.values, self._may_be_empty, generated=self._generated)
         if not self._refuse_unknown:
             return conversion
         return evolve(conversion, faults=(*conversion.faults, *_unknown_as_faults(conversion, self._model)))
@@ -193,6 +215,7 @@ class Keeper:
             _log.info("The settings %s are valid again.", self.label)
         if not self._refuse_unknown:  # Otherwise, the refusal names these keys.
             self._log_unknown_keys(before, now)
+        _log_new_hints(old, new)
         if gone := old.accepted_conversion.used_keys - _values_of(new.accepted).keys():
             _log.warning("These settings were deleted or now expire, so they no longer count: %s.", list_keys(gone))
 
@@ -201,6 +224,11 @@ class Keeper:
             _log.warning("No field of %s takes %s.", self._model.name, ", ".join(map(repr, sorted(unknown))))
         if unknown := now.partly_unknown_keys - before.partly_unknown_keys:
             _log.warning("The JSON in %s has a name that no field of %s takes.", list_keys(unknown), self._model.name)
+
+
+def _log_new_hints(old: Status, new: Status) -> None:
+    for hint in sorted(set(new.hints) - set(old.hints)):
+        _log.warning("%s.", hint)
 
 
 def _unknown_as_faults(conversion: Conversion, model: Shape) -> Iterator[Fault]:
@@ -219,10 +247,13 @@ def _has_changed_since(old: PrefixState, new: PrefixState) -> bool:
     return old.values != new.values or new.written_at > old.revision
 
 
-def _last_changed_first(unknown_keys: frozenset[str], state: PrefixState, old: Status) -> tuple[str, ...]:
+def _rank_unknown_keys(conversion: Conversion, state: PrefixState, old: Status) -> tuple[str, ...]:
+    """Return the unknown keys that a hint names, and then the others, the last changed first."""
     just_changed = sorted(_differing_keys(old.newest, state))
-    in_order = dict.fromkeys((*just_changed, *old.unknown_keys, *sorted(unknown_keys)))
-    return tuple(key for key in in_order if key in unknown_keys)
+    by_age = dict.fromkeys((*just_changed, *old.unknown_keys, *sorted(conversion.unknown_keys)))
+    unknown = [key for key in by_age if key in conversion.unknown_keys]
+    hints = "".join(conversion.hints)
+    return tuple(sorted(unknown, key=lambda key: repr(key) not in hints))
 
 
 def _differing_keys(one: PrefixState | None, other: PrefixState | None) -> set[str]:

@@ -159,6 +159,7 @@ def _record_of(status: Status, prefixes: tuple[str, ...]) -> InstanceRecord:
         lacks_count=len(lacks),
         has_failed=status.refusal is not None,
         reason="; ".join(_reasons(status))[: records.MAX_REASON_CHARACTERS],
+        warning="; ".join(status.hints)[: records.MAX_REASON_CHARACTERS],
         refused_keys=refused_keys,
         refused_reasons=tuple(reasons_by_key[key][: records.MAX_KEY_REASON_CHARACTERS] for key in refused_keys),
         unknown_keys=status.unknown_keys[: records.MAX_RECORD_NAMES],
@@ -166,9 +167,12 @@ def _record_of(status: Status, prefixes: tuple[str, ...]) -> InstanceRecord:
 
 
 def _reasons(status: Status) -> Iterator[str]:
-    if status.refusal is not None:  # Beside a refusal, unknown keys would look like its cause.
+    if status.refusal is not None:
+        # Beside a refusal, unknown keys would look like its cause. But a hint may explain it.
         yield str(status.refusal)
+        yield from (f"note: {hint}" for hint in status.hints)
         return
+    yield from status.hints
     conversion = status.newest_conversion
     if conversion.unknown_keys:
         yield f"no field takes {list_keys(conversion.unknown_keys)}"

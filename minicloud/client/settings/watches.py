@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import aclosing
 from math import inf
 
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientError
 from minicloud.client.prefix_reader import PermanentKeys, PrefixState, events_of
+from minicloud.client.results import WatchEvent
 from minicloud.client.routing.timeouts import LONGEST_PAUSE_S
 from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal
 
 
 class PrefixWatch:
-    """A copy of one prefix. It notifies ``news`` whenever it hears from a node, or fails to."""
+    """A copy of one prefix. It notifies ``news`` whenever it hears from a node, or fails to.
 
-    def __init__(self, keys: KeyMethods, prefix: str, news: Signal) -> None:
+    A key that expires causes a new ``state`` only if ``expiry_hint`` has a warning for it. Locks and
+    the like may come and go often, and with several prefixes, each new state costs a read.
+    """
+
+    def __init__(self, keys: KeyMethods, prefix: str, news: Signal, expiry_hint: Callable[[str], str]) -> None:
         self.stream = ResumingWatch(
             keys._router, keys._transport, keys._timeout_s, {"prefix": prefix}, initial=True, is_timed=True
         )
@@ -29,6 +35,7 @@ class PrefixWatch:
         self._transport = keys._transport
         self._prefix = prefix
         self._news = news
+        self._expiry_hint = expiry_hint
         self._keys = PermanentKeys()
         self._is_listing = True
         self._is_changed = False
@@ -58,7 +65,7 @@ class PrefixWatch:
                 self._is_listing = False
                 self._publish(event.revision)
                 continue
-            self._is_changed |= self._keys.take(event)
+            self._is_changed |= self._apply(event)
             if self._is_changed and event.ends_revision and not self._is_listing:
                 self._publish(event.revision)
         # A node older than 0.4 does not mark the end of a transaction, but its next heartbeat does.
@@ -68,7 +75,20 @@ class PrefixWatch:
         self.error = None
         self._news.notify()
 
+    def _apply(self, event: WatchEvent) -> bool:
+        """Apply an event to the keys. Return whether it changes a value or a warning."""
+        was_temporary = event.key in self._keys.temporary_keys
+        if self._keys.take(event):
+            return True
+        is_temporary = event.key in self._keys.temporary_keys
+        return is_temporary != was_temporary and bool(self._expiry_hint(event.key))
+
     def _publish(self, revision: int) -> None:
         values = {self._prefix: self._keys.values.copy()}
-        self.state = PrefixState(values, revision=revision, written_at=self._keys.written_at)
+        self.state = PrefixState(
+            values,
+            revision=revision,
+            written_at=self._keys.written_at,
+            temporary_keys=frozenset(self._keys.temporary_keys),
+        )
         self._is_changed = False

@@ -133,6 +133,27 @@ def test_a_key_that_gets_a_ttl_no_longer_counts(program: Program, caplog) -> Non
     assert "no longer count: 'b/password'" in caplog.text
 
 
+@pytest.mark.parametrize("prefixes", [["a/"], ["b/", "a/"]])
+def test_an_expiring_key_is_reported_if_a_field_would_take_it(program: Program, caplog, prefixes: list[str]) -> None:
+    program.start(*prefixes)
+    program.write({"a/password": 2, "a/other": 1}, ttl="1h")
+    program.write({"a/password": 3}, ttl="1h")
+    (logged,) = caplog.messages
+    assert "'a/password' is ignored" in logged
+    program.start(*prefixes, service="shop")
+    assert [(each["state"], each["warning"] + ".") for each in program.records()] == [("current", logged)]
+    program.write({"a/password": None})
+    assert [(each["reason"], each["warning"]) for each in program.records()] == [("", "")]
+
+
+def test_other_expiring_keys_cost_no_read(program: Program) -> None:
+    live = program.start("a/", "b/")
+    program.kv.page = program.kv.pages = None
+    program.write({"a/workers/1": 1}, ttl="1h")
+    program.write({"a/workers/1": None})
+    assert (live.error, live.is_stale) == (None, False)
+
+
 def test_settings_are_stale_during_an_outage_and_then_catch_up(network: Network, program: Program, caplog) -> None:
     live = program.start()
     program.lose_cluster()
