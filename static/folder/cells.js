@@ -3,6 +3,7 @@
 import { element } from "../dom.js";
 import { showKey, showText } from "../keys/names.js";
 import { keyLink } from "../lists/parts.js";
+import { rowMarks } from "../services/remark-list.js";
 import { shortSize } from "../text.js";
 import { followSwitch, masked } from "../values/masks.js";
 import { markEdges } from "../values/stand-ins.js";
@@ -17,7 +18,7 @@ import { sizeOf, tieOf, whyNoField } from "./entries.js";
 export function readOnlyRow(prefix, item) {
   const tie = tieOf(item);
   const value = item.value === undefined ? valueLink(item) : valueText(item);
-  return rowOf(nameLink(prefix, item.key), [value], tie && element("span", "tag", tie));
+  return rowOf(nameLink(prefix, item.key), [value, rowMarks(item)], tie && element("span", "tag", tie));
 }
 
 /**

@@ -6,11 +6,12 @@
 import { $ } from "../dom.js";
 
 const PARTS = ["no-key", "loading", "value-view", "no-value", "editor", "conflict", "history", "folder-view"];
-const LOCKED_BUTTONS = ["edit", "delete", "to-history", "key-copy", "key-rename", "no-value-history", "no-value-action", "save", "cancel", "compare", "keep-editing", "use-theirs", "overwrite", "folder-add", "folder-cancel", "folder-review"];
+const LOCKED_BUTTONS = ["edit", "delete", "to-history", "key-copy", "key-rename", "key-undo", "no-value-history", "no-value-action", "save", "cancel", "compare", "keep-editing", "use-theirs", "overwrite", "folder-add", "folder-cancel", "folder-review"];
 const LOCKED_FIELDS = ["key", "value", "ttl", "note"];
 
 let step = 0;
 let locked = false;
+const partListeners = [];
 
 export function startPanel() {
   // Blocks clicks on locked buttons. They have only aria-disabled, because `disabled` would take their focus away.
@@ -43,6 +44,12 @@ export function inThisStep(act) {
 export function showPart(name) {
   nextStep();
   for (const part of PARTS) $(part).hidden = part !== name;
+  partListeners.forEach((listener) => listener(name));
+}
+
+/** Calls `listener(name)` whenever a part is shown, also if it is the same part again. */
+export function onPartShown(listener) {
+  partListeners.push(listener);
 }
 
 /** Whether a write is in progress. */

@@ -20,12 +20,12 @@ export function readablePrefixes() {
 
 /**
  * @param {{isStale: boolean}} options A stale read does not ask the leader.
- * @returns {Promise<Iterable<Item>>}
+ * @returns {Promise<Item[]>}
  */
 export async function listRecords({ isStale }) {
   const listings = await Promise.all(readablePrefixes().map((prefix) => listUnder(prefix, isStale)));
   // The prefixes of a token may overlap, so a key can be in several listings.
-  return new Map(listings.flat().map((item) => [item.key, item])).values();
+  return [...new Map(listings.flat().map((item) => [item.key, item])).values()];
 }
 
 /**

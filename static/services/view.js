@@ -14,15 +14,26 @@ import { listRecords, readablePrefixes } from "./listing.js";
 import { servicesIn } from "./overview.js";
 
 /** @import { Service } from "./overview.js" */
+/** @import { Item } from "./records.js" */
 
 /** The pause between two reads while this view is shown, and while another view is. */
 const SHOWN_PAUSE_MS = 1000;
 const BACKGROUND_PAUSE_MS = 4000;
+/** After a save, the shorter pause applies to at most this many reads. A trial of `run` takes 10 s. */
+const MAX_QUICK_READS = 30;
 /** How many services the header names. */
 const MAX_NAMED = 3;
 
 /** @type {Service[]} */
 let services = [];
+/**
+ * The keys from which `services` comes. Null if the last read has failed.
+ * @type {Item[] | null}
+ */
+let records = [];
+/** @type {(() => void)[]} */
+const listeners = [];
+let quickReads = { left: 0, areWanted: () => false };
 /** What the node has last told about itself. */
 let node = { appliedIndex: 0, hasLeader: true };
 /**
@@ -53,6 +64,28 @@ export function startServices() {
   });
   document.addEventListener("visibilitychange", restart);
   return { onCluster };
+}
+
+/** @param {() => void} listener Called after each read of the records, even if it has failed. */
+export function onServices(listener) {
+  listeners.push(listener);
+}
+
+export function knownServices() {
+  return services;
+}
+
+export function knownRecords() {
+  return records;
+}
+
+/**
+ * For a short time, reads the records as often as the Services view does.
+ * @param {() => boolean} areWanted
+ */
+export function readOftenWhile(areWanted) {
+  quickReads = { left: MAX_QUICK_READS, areWanted };
+  if (areWanted()) restart();
 }
 
 /** @param {{status: {applied_index: number, leader_id: string | null}}} state */
@@ -88,7 +121,7 @@ async function refresh() {
       const items = await listRecords({ isStale: !isShown() || !hasLeader });
       if (own !== restarts) return;
       readIndex = appliedIndex;
-      show(servicesIn(items));
+      show(items);
     }
   } catch (error) {
     if (!isRequestError(error)) throw error;
@@ -99,12 +132,14 @@ async function refresh() {
     }
     showOutOfDate(/** @type {Error} */ (error));
   }
-  timer = setTimeout(refresh, isShown() ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
+  quickReads.left = quickReads.areWanted() ? quickReads.left - 1 : 0;
+  timer = setTimeout(refresh, isShown() || quickReads.left > 0 ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
 }
 
-/** @param {Service[]} found */
-function show(found) {
-  services = found;
+/** @param {Item[]} items */
+function show(items) {
+  records = items;
+  services = servicesIn(items);
   showInHeader(services.filter(({ needsAttention }) => needsAttention));
   showCards(services);
   const mayRead = readablePrefixes().length > 0;
@@ -113,12 +148,15 @@ function show(found) {
   byId("no-services-rights").hidden = mayRead;
   setText("services-count", services.length === 0 ? "" : summaryOf(services));
   showMessage("services-message", "none", "");
+  listeners.forEach((listener) => listener());
 }
 
 /** @param {Error} error */
 function showOutOfDate(error) {
   setText("services-count", "");
   showMessage("services-message", "bad", `The list is out of date. ${error.message}`);
+  records = null;
+  listeners.forEach((listener) => listener());
 }
 
 /** @param {ErrorResponse} error */

@@ -1,0 +1,174 @@
+// In the Keys view, shows what the services have made of the open key, and of the last save.
+
+import { onWrite } from "../api.js";
+import { $, onClick } from "../dom.js";
+import { showAtValue } from "../keys/messages.js";
+import { focusInPanel, onPartShown } from "../keys/panel.js";
+import { readAgain } from "../keys/reading.js";
+import { undoRevisions } from "../keys/undo.js";
+import { refreshFor } from "../keys/updates.js";
+import { currentItem } from "../keys/value.js";
+import { showRemarks, startRowMarks } from "./remark-list.js";
+import { marksOf, remarksOn } from "./remarks.js";
+import { knownRecords, knownServices, onServices, readOftenWhile } from "./view.js";
+
+/** @import { Remark, Save } from "./remarks.js" */
+
+/**
+ * A save whose outcome is shown.
+ * @typedef {object} Followed
+ * @property {Save} save
+ * @property {HTMLElement} message The element that says "Saved".
+ * @property {string | null} text The text of that message.
+ * @property {Remark[]} remarks
+ * @property {boolean} [mayUndo]
+ * @property {boolean} [isDelete]
+ */
+
+/** For each part of the panel that shows one key, the element that the remarks follow. */
+const PLACES = new Map([
+  ["value-view", "ties"],
+  ["no-value", "no-value-text"],
+  ["editor", "editor-warning"],
+]);
+
+/** @type {Remark} */
+const UNREAD = { level: "none", text: "The services cannot be read just now, so their state is unknown.", isPending: true };
+
+const keyBox = byId("key-services");
+const undoButton = byId("key-undo");
+
+/** @type {Followed | null} */
+let keySave = null;
+/** @type {Followed | null} */
+let folderSave = null;
+let part = "";
+
+export function startAfterSave() {
+  startRowMarks();
+  onServices(() => {
+    showForKey();
+    showForFolder();
+  });
+  onPartShown((/** @type {string} */ name) => {
+    part = name;
+    showForKey();
+  });
+  // The message about the folder's save disappears with the next write.
+  onWrite(() => {
+    folderSave = null;
+    showForFolder();
+  });
+  onClick("key-undo", undoKeySave);
+}
+
+/** @param {string} id */
+function byId(id) {
+  return /** @type {HTMLElement} */ ($(id));
+}
+
+/**
+ * Follows a write of the key in the panel. Call it after the panel has reported that write.
+ * @param {{key: string, revision: number, expiresAt?: number | null, lease?: unknown, lock?: unknown}} item
+ * @param {{mayUndo?: boolean, isDelete?: boolean}} [options]
+ */
+export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUndo = true, isDelete = false } = {}) {
+  const expires = Boolean(expiresAt || lease || lock);
+  keySave = { ...followed({ keys: [key], revision, expires }, "value-message"), mayUndo: mayUndo && !expires, isDelete };
+  showForKey();
+  readOftenWhile(isWaiting);
+}
+
+/**
+ * Follows the save of a folder's table. Call it after the page has reported that save.
+ * @param {string} folder
+ * @param {string[]} keys
+ * @param {number} revision
+ */
+export function followFolderSave(folder, keys, revision) {
+  folderSave = followed({ folder, keys, revision }, "pair-outcome");
+  showForFolder();
+  readOftenWhile(isWaiting);
+}
+
+/**
+ * @param {Save} save
+ * @param {string} messageId
+ * @returns {Followed}
+ */
+function followed(save, messageId) {
+  const message = byId(messageId);
+  return { save, message, text: message.textContent, remarks: [] };
+}
+
+function isWaiting() {
+  return [keySave, folderSave].some((each) => each?.remarks.some(({ isPending }) => isPending));
+}
+
+/**
+ * Shows the outcome of a save. Its message is green only while no service has anything else to say.
+ * @param {HTMLElement} list
+ * @param {Followed} each
+ */
+function showOutcome(list, each) {
+  const records = knownRecords();
+  if (records !== null) each.remarks = remarksOn(records, each.save);
+  else if (each.remarks.length > 0) each.remarks = [UNREAD];
+  const level = showRemarks(list, each.remarks);
+  const isFine = ["ok", "none"].includes(level) && !each.remarks.some(({ isPending }) => isPending);
+  if (each.message.textContent === each.text) each.message.dataset.level = isFine ? "ok" : "none";
+  return level;
+}
+
+function showForFolder() {
+  const list = byId("folder-services");
+  if (folderSave === null) showRemarks(list, []);
+  else showOutcome(list, folderSave);
+}
+
+function showForKey() {
+  const item = currentItem();
+  if (keySave !== null && !isResultOf(keySave, item)) keySave = null;
+  const placeId = PLACES.get(part);
+  const isNewKey = part === "editor" && !byId("editor-key").hidden;
+  const list = byId("key-remarks");
+  let level;
+  if (item === null || placeId === undefined || isNewKey) level = showRemarks(list, []);
+  else if (keySave === null) level = showRemarks(list, marksOf(knownServices(), item));
+  else level = showOutcome(list, keySave);
+
+  const place = placeId === undefined ? null : byId(placeId);
+  if (place?.nextElementSibling !== keyBox) place?.after(keyBox);
+  const isFilled = list.childElementCount > 0;
+  keyBox.dataset.level = level;
+  keyBox.classList.toggle("filled", isFilled);
+  undoButton.hidden = !isFilled || !keySave?.mayUndo || part === "editor";
+}
+
+/**
+ * Whether the panel still shows what a save has left of its key.
+ * @param {Followed} each
+ * @param {{key: string, revision?: number} | null} item
+ */
+function isResultOf({ save, isDelete }, item) {
+  if (item?.key !== save.keys[0]) return false;
+  return item.revision === undefined ? Boolean(isDelete) : item.revision <= save.revision;
+}
+
+async function undoKeySave() {
+  if (keySave === null) return;
+  const [key] = keySave.save.keys;
+  const isOpen = () => currentItem()?.key === key;
+  /** @type {typeof showAtValue} */
+  const say = (level, text) => {
+    if (isOpen() && text !== "") showAtValue(level, text);
+  };
+  const savedAt = keySave.save.revision;
+  if (!(await undoRevisions([savedAt], say))) return;
+  refreshFor(key);
+  await readAgain();
+  if (!isOpen() || part === "editor") return;
+  // The focused button has disappeared with the save.
+  focusInPanel($(part === "no-value" ? "no-value-action" : "edit"));
+  if (currentItem().revision > savedAt) followKeySave(currentItem(), { mayUndo: false });
+}

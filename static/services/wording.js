@@ -1,0 +1,41 @@
+// The words for the state of an instance, and for its reason. Pure functions.
+
+/** @import { Instance } from "./overview.js" */
+
+/** A limit for what one text of a record can put on the page. `cloudctl` itself writes less. */
+const MAX_CHARACTERS = 600;
+
+/** The reasons for the states that an instance does not report itself. */
+const REASONS = new Map([
+  ["unknown", "Its record is malformed."],
+  ["silent", "It has not written its record for 30 s or longer."],
+  ["unconfirmed", "It has not confirmed the last change yet."],
+]);
+/** What precedes the reason in a record, by label. That reason may be about an earlier process. */
+const REASON_PREFIXES = new Map([
+  ["failed", "Still serves with earlier settings. The newest failed: "],
+  ["refused", "Still serves with earlier settings. The newest are invalid: "],
+  ["rolling back", "Restarting with earlier settings. The newest failed: "],
+  ["unhealthy", "Runs, but may not serve: "],
+  ["down", "Does not serve: "],
+]);
+const STILL_STOPPING = "Its process has not ended yet, and may have older settings.";
+
+/** @param {Instance} instance */
+export function labelOf({ state, result, isStopping }) {
+  if (isStopping) return "stopping";
+  return state === "on_trial" && result === "failed" ? "rolling back" : state.replace("_", " ");
+}
+
+/** @param {Instance} instance */
+export function reasonOf(instance) {
+  const { state, result, record, isStopping } = instance;
+  if (isStopping && result === "pending") return STILL_STOPPING;
+  const prefix = REASON_PREFIXES.get(labelOf(instance)) ?? "";
+  return REASONS.get(state) ?? prefix + shortened(record?.reason ?? "");
+}
+
+/** @param {string} text */
+export function shortened(text) {
+  return text.length <= MAX_CHARACTERS ? text : `${text.slice(0, MAX_CHARACTERS).toWellFormed()}…`;
+}

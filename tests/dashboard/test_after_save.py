@@ -1,0 +1,335 @@
+"""What the Keys view says about the services that read a key: after a save, and when it is opened later."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+import pytest_twisted
+
+from minicloud import Client
+from minicloud.client.settings.records import InstanceState
+from tests.dashboard.accessibility import AccessibilityTree
+from tests.dashboard.browser import SHIFT, Browser, Page
+from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.folder_page import FolderPage
+from tests.dashboard.injections import MARKER, TEXTS
+from tests.dashboard.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.pairs_page import apply, open_keys, values_in
+from tests.dashboard.real_node import TOKEN, send, stored
+from tests.dashboard.services_page import FAILED, publish, publish_on_fakes, record
+from tests.support.cluster import Node
+
+pytestmark = pytest.mark.takes_turns
+
+REFUSED = {
+    "state": InstanceState.REFUSED,
+    "has_failed": True,
+    "lacks": ("shop/host", "shop/pool"),
+    "reason": "'shop/pool' is wrong",
+}
+BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
+IGNORES_POOL = {"unknown_keys": ("shop/pool",)}
+WAITS = ["none", "Waiting for shop (0 of 1)…"]
+IS_CURRENT = ["ok", "shop is up to date (1 of 1)."]
+
+SAVED_AT = 50
+"""``record`` has checked at this revision."""
+
+COUNT_PAUSES = """{
+    const {setTimeout} = window;
+    window.pauses = [];
+    window.setTimeout = (act, ms) => {
+        if (act.name !== "refresh") return setTimeout(act, ms);
+        pauses.push(ms);
+        return setTimeout(act, 5);
+    };
+}"""
+"""Records the pauses between the reads of the services, and skips them."""
+IDLE_PAUSE_MS = 4000
+
+
+@dataclass
+class Shop:
+    pool: int
+    host: str
+
+
+@pytest.fixture
+def node(shared_node: Node) -> Node:
+    for prefix in ("rollout/", "shop/"):
+        send(shared_node, "DELETE", f"/kv?prefix={prefix}")
+    send(shared_node, "PUT", "/history-rules?prefix=")
+    apply(shared_node, "shop/", {"pool": "8", "host": "db-1"})
+    return shared_node
+
+
+def lines_of(element: str) -> str:
+    return f"[...{element}.children].map((line) => [line.dataset.level, line.textContent])"
+
+
+async def until_remarks(page: Page, *expected: list[str], element: str = "key-remarks") -> None:
+    lines = lines_of(f"document.getElementById('{element}')")
+    await page.until(f"JSON.stringify({lines}) === JSON.stringify({json.dumps(expected)})")
+
+
+async def level_of(page: Page, element: str) -> str:
+    return await page.evaluate(f"document.getElementById('{element}').dataset.level")
+
+
+async def row_marks(page: Page) -> dict[str, str]:
+    marks = "[...document.querySelectorAll('.row-marks:not(:empty)')]"
+    return dict(await page.evaluate(f"{marks}.map((one) => [one.closest('tr').cells[0].textContent, one.textContent])"))
+
+
+async def open_pool(browser: Browser, node: Node) -> KeysPage:
+    keys = await open_keys(browser, node)
+    await keys.select("shop/pool")
+    return keys
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_a_refused_value_is_reported_and_undone_by_keyboard(node: Node, browser: Browser) -> None:
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        keys = await open_pool(browser, node)
+        page = keys.page
+        assert await (await AccessibilityTree.read(page)).is_live("key-remarks")
+        await keys.edit("many")
+        await page.until_text("key-remarks", "shop has refused this: expected int")
+        assert await level_of(page, "value-message") == "none", "“Saved” is not green"
+
+        later = await open_pool(browser, node)
+        await later.page.until_text("key-remarks", "shop has refused this: expected int")
+        assert not await later.is_visible("key-undo")
+        await later.select("shop/host")
+        assert await later.page.text("key-remarks") == ""
+
+        await page.command("Page.bringToFront")
+        for _ in range(10):
+            if await page.focused() != "key-undo":
+                await page.press("Tab", SHIFT)
+        await page.press("Enter")
+        await keys.answer("yes")
+        await until_remarks(page, IS_CURRENT)
+        assert stored(node, "shop/pool")["value"] == await keys.value() == "8"
+        assert await page.focused() == "edit"
+        assert await level_of(page, "value-message") == "ok"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_folder_names_its_refused_and_unknown_keys(node: Node, browser: Browser) -> None:
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        table = FolderPage(await open_keys(browser, node))
+        page = table.page
+        await table.follow_link("shop/")
+        await page.click("folder-edit")
+        await table.change("pool", "many")
+        await table.change("host", "db-2")
+        await table.add("colour", "red")
+        await table.save()
+        await page.until_text("folder-services", "shop has refused “pool”: expected int")
+        await page.until_text("folder-services", "No field of shop takes “colour”.")
+        assert "host" not in await page.text("folder-services")
+        assert await level_of(page, "pair-outcome") == "none"
+        await page.until_text("folder-rows", "colour")
+        marks = await row_marks(page)
+        assert marks.keys() == {"pool", "colour"}
+        assert marks["colour"] == "No field of shop takes this key."
+        await page.click("folder-edit")
+        assert await row_marks(page) == marks
+        await page.click("folder-cancel")
+
+        await page.click("pair-undo")
+        await table.keys.answer("yes")
+        await until_remarks(page, element="folder-services")
+        await page.until("document.querySelector('.row-marks:not(:empty)') === null")
+        assert values_in(node, "shop/") == {"pool": "8", "host": "db-1"}
+
+        await page.click("folder-edit")
+        await table.change("pool", "9")
+        await table.save()
+        await until_remarks(page, IS_CURRENT, element="folder-services")
+        assert await level_of(page, "pair-outcome") == "ok"
+
+
+@pytest_twisted.ensureDeferred
+async def test_only_a_check_after_the_save_counts(node: Node, browser: Browser) -> None:
+    before = stored(node, "shop/pool")["revision"]
+    publish(node, "shop", "a", record(revision=before, newest_revision=before, checked_revision=before))
+    keys = await open_pool(browser, node)
+    page = keys.page
+
+    def confirm() -> None:
+        checked = send(node, "GET", "/kv?count")["revision"]
+        publish(node, "shop", "a", record(revision=before, newest_revision=before, checked_revision=checked))
+
+    await keys.edit("9")
+    await until_remarks(page, WAITS)
+    confirm()
+    await until_remarks(page, IS_CURRENT)
+
+    await keys.delete()
+    await until_remarks(page, WAITS)
+    confirm()
+    await until_remarks(page, IS_CURRENT)
+
+    await keys.begin_new("shop/pool", "10")
+    assert await page.text("key-remarks") == ""
+    await keys.choose_expiry("after", "1h")
+    await keys.click("save", "Created")
+    await until_remarks(page, ["warn", "shop ignores this key, because it expires."])
+    assert not await keys.is_visible("key-undo")
+
+    await keys.create("blog/title", "News")
+    assert await page.text("key-remarks") == ""
+    assert await level_of(page, "value-message") == "ok"
+    assert not await keys.is_visible("key-undo")
+
+
+def item(service: str, instance: str, expires_in_s: int = 55, **fields: Any) -> dict[str, str]:
+    key = f"rollout/{service}/lock/instances/{instance}"
+    return {"key": key, "value": record(**fields).decode(), "expires_in": f"{expires_in_s}s"}
+
+
+def shop(*instances: dict[str, Any]) -> list[dict[str, str]]:
+    return [item("shop", f"web{number}", **fields) for number, fields in enumerate(instances)]
+
+
+OLD = {"checked_revision": SAVED_AT - 1}
+STOPPED = {"state": InstanceState.STOPPED}
+SILENT = {"expires_in_s": 29}
+REFUSES = "bad: shop has refused this: expected int"
+IGNORES = "No field of shop takes this key."
+
+# Each example has the records, the remarks after a save of shop/pool, and the lasting marks of that key.
+EXAMPLES = [
+    (shop({}, {}, {}, STOPPED), ["ok: shop is up to date (3 of 3)."], []),
+    (shop({}, OLD), ["none: Waiting for shop (1 of 2)…"], []),
+    (shop({}, SILENT), ["none: Waiting for shop (1 of 2)… Instances: 1 silent."], []),
+    (shop({"state": InstanceState.ON_TRIAL}), ["none: Waiting for shop (0 of 1)… Instances: 1 on trial."], []),
+    (shop(STOPPED), [], []),
+    (shop(FAILED | {"prefixes": ("blog/",)}), [], []),
+    (
+        shop({"prefixes": ("all/", "shop/", "eu/shop/")}),
+        ["ok: shop is up to date (1 of 1). It also reads “eu/shop/”, which may override this key."],
+        [],
+    ),
+    (shop(BLAMES_POOL, BLAMES_POOL, OLD), [REFUSES], [REFUSES]),
+    (shop(BLAMES_POOL | OLD), ["none: Waiting for shop (0 of 1)…"], []),
+    (shop(BLAMES_POOL | SILENT), ["none: Waiting for shop (0 of 1)… Instances: 1 silent."], []),
+    (
+        shop(BLAMES_POOL | {"refused_keys": ("shop/port",)}),
+        ["bad: shop has refused “shop/port”: expected int Your change has to wait until that is corrected."],
+        [],
+    ),
+    (
+        shop(REFUSED),
+        [
+            "bad: shop reports “refused” (1 of 1). "
+            "Still serves with earlier settings. The newest are invalid: 'shop/pool' is wrong"
+        ],
+        [],
+    ),
+    (
+        shop({}, {"state": InstanceState.DOWN, "reason": "status 1"}),
+        ["bad: shop reports “down” (1 of 2). Does not serve: status 1"],
+        [],
+    ),
+    (shop(IGNORES_POOL), [f"warn: {IGNORES}"], [f"warn: {IGNORES}"]),
+    (
+        shop(IGNORES_POOL | {"warning": "'shop/pool' may mean 'pools'."}),
+        [f"warn: {IGNORES} 'shop/pool' may mean 'pools'."],
+        [f"warn: {IGNORES} 'shop/pool' may mean 'pools'."],
+    ),
+    (
+        [item("blog", "a"), *shop(IGNORES_POOL)],
+        ["ok: blog is up to date (1 of 1).", f"none: {IGNORES}"],
+        [f"none: {IGNORES}"],
+    ),
+]
+
+REMARKS = """Promise.all(["remarks", "overview"].map((name) => import(`/static/services/${name}.js`)))
+    .then(([{marksOf, remarksOn}, {servicesIn}]) => {
+        const texts = (remarks) => remarks.map(({level, text, detail}) => `${level}: ${text} ${detail ?? ""}`.trim());
+        window.afterSave = (items, save) => texts(remarksOn(items, save));
+        window.marks = (items, key) => texts(marksOf(servicesIn(items), key));
+    })"""
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_the_remarks_say_only_what_the_records_prove(browser: Browser, nodes: FakeNodes) -> None:
+    page = await browser.open(nodes.url())
+    await page.evaluate(REMARKS)
+    save = {"keys": ["shop/pool"], "revision": SAVED_AT}
+    key = {"key": "shop/pool", "revision": SAVED_AT}
+    for items, after_save, marks in EXAMPLES:
+        assert await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save)})") == after_save
+        assert await page.evaluate(f"marks({json.dumps(items)}, {json.dumps(key)})") == marks
+        expiring = await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save | {'expires': True})})")
+        assert "up to date" not in " ".join(expiring)
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_names_and_reasons_stay_text(browser: Browser, nodes: FakeNodes) -> None:
+    hostile = " ".join(text for text in TEXTS if text.isascii() and text.isprintable() and "<" in text)[:500]
+    key = "shop/<img src=x>"
+    nodes.put(key)
+    fields = {"refused_keys": (key,), "refused_reasons": (hostile,), "checked_revision": 10**6}
+    publish_on_fakes(nodes, "<b>shop", "a", record(**REFUSED | fields))
+    keys = await KeysPage.open_key(browser, nodes, key)
+    page, expected = keys.page, f"<b>shop has refused this: {hostile}"
+    await until_remarks(page, ["bad", expected])
+    await keys.edit("other")
+    await until_remarks(page, ["bad", expected])
+    await FolderPage(keys).follow_link("shop/")
+    assert await row_marks(page) == {"<img src=x>": expected}
+    assert await page.evaluate("document.querySelectorAll('.remarks :not(p, span)').length") == 0
+    assert await page.evaluate(f"window.{MARKER}") is None
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_idle_view_sends_only_the_reads_of_the_header(node: Node, browser: Browser) -> None:
+    before = stored(node, "shop/pool")["revision"]
+    publish(node, "shop", "a", record(**BLAMES_POOL, revision=1, newest_revision=before, checked_revision=before))
+    keys = await open_pool(browser, node)
+    page = keys.page
+    await page.until(f"{FOLLOWING} && document.getElementById('last-change').textContent !== ''")
+    await page.until_text("key-remarks", "has refused")
+    await keys.tree_loaded()
+    await page.evaluate(f"{COUNT_PAUSES}; document.dispatchEvent(new Event('visibilitychange'))")
+
+    async def assert_idle() -> None:
+        await page.evaluate("pauses.length = 0")
+        known = set(page.requests)
+        await page.until("pauses.length >= 10")
+        assert set(await page.evaluate("pauses")) == {IDLE_PAUSE_MS}
+        sent = {url for number, url in page.requests.items() if number not in known}
+        assert len(sent) == 1
+        assert sent.pop().endswith("kv?prefix=rollout%2F&contains=%2Flock%2F&limit=1000&stale=true")
+
+    await assert_idle()
+    # The instance never responds to this save, so the quick reads must end by themselves.
+    await keys.edit("9")
+    await until_remarks(page, WAITS)
+    await page.until(f"pauses.includes(1000) && pauses.at(-1) === {IDLE_PAUSE_MS}")
+    await keys.tree_loaded()
+    await assert_idle()
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_failed_read_withdraws_the_good_news(node: Node, browser: Browser) -> None:
+    publish(node, "shop", "a", record(checked_revision=10**6))
+    keys = await open_pool(browser, node)
+    page = keys.page
+    await keys.edit("9")
+    await until_remarks(page, IS_CURRENT)
+    await page.evaluate(
+        "{ const {fetch} = window;"
+        "window.fetch = (path, options) => path.includes('rollout') ? Promise.reject(new TypeError()) : fetch(path, options) }"
+    )
+    await until_remarks(page, ["none", "The services cannot be read just now, so their state is unknown."])
