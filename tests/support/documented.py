@@ -1,5 +1,6 @@
 """Checks that a route declares what it returns. Every test of a route does that, so nothing can be left out of ``/openapi.json``."""
 
+import gzip
 import json
 import re
 from functools import cache
@@ -43,7 +44,8 @@ def check_documented(method, target, has_body, response):
         assert not has_body or ignores_body or "requestBody" in operation, (
             f"{method} {declared.template} does not declare its body"
         )
-        assert is_declared(declared.returns, response["Content-Type"], response.body), response.body
+        body = gzip.decompress(response.body) if response.get("Content-Encoding") == "gzip" else response.body
+        assert is_declared(declared.returns, response["Content-Type"], body), body
 
 
 def is_declared(returns, content_type, body):
