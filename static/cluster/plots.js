@@ -1,7 +1,9 @@
 // Live plots, drawn by uPlot.
 
+import { bucketed } from "./buckets.js";
 import { $, addPair, element, setText } from "../dom.js";
 import { isUp } from "./health.js";
+import { LABEL_WIDTH_PX, lineLabels } from "./line-labels.js";
 import { columns, combined, isCurrent, isolated, merged, SPAN_S } from "./rates.js";
 import { axisLabel, decimal, latency, timeOfDay } from "../text.js";
 
@@ -10,11 +12,9 @@ const AXIS_FONT = "11px system-ui, sans-serif";
 /** Lowest value for the top of the y axis. Without it, an idle cluster's noise would fill the plot. */
 const MIN_TOP = 10;
 
-/** Dash patterns, in pixels. They help people who cannot tell the colours apart. */
+/** Dash patterns, in pixels. */
 const SOLID = [];
-const DASHED = [7, 4];
-const DOTTED = [2, 3];
-const MIXED = [8, 3, 2, 3];
+const DASHED = [5, 3];
 
 const PLOTS = [
   {
@@ -23,9 +23,9 @@ const PLOTS = [
     unit: "per second",
     format: decimal,
     lines: [
-      { field: "gets_per_s", name: "Reads", colour: "--plot-get", dash: DASHED },
+      { field: "gets_per_s", name: "Reads", colour: "--plot-get", dash: SOLID },
       { field: "puts_per_s", name: "Writes", colour: "--plot-put", dash: SOLID },
-      { field: "deletes_per_s", name: "Deletes", colour: "--plot-delete", dash: DOTTED },
+      { field: "deletes_per_s", name: "Deletes", colour: "--plot-delete", dash: SOLID },
     ],
   },
   {
@@ -36,8 +36,8 @@ const PLOTS = [
     lines: [
       { field: "put_p50_ms", name: "PUT p50", colour: "--plot-put", dash: SOLID },
       { field: "put_p99_ms", name: "PUT p99", colour: "--plot-put", dash: DASHED },
-      { field: "get_p50_ms", name: "GET p50", colour: "--plot-get", dash: DOTTED },
-      { field: "get_p99_ms", name: "GET p99", colour: "--plot-get", dash: MIXED },
+      { field: "get_p50_ms", name: "GET p50", colour: "--plot-get", dash: SOLID },
+      { field: "get_p99_ms", name: "GET p99", colour: "--plot-get", dash: DASHED },
     ],
   },
   {
@@ -45,6 +45,7 @@ const PLOTS = [
     title: "Errors",
     unit: "per second",
     format: decimal,
+    minTop: 1, // A single error is only 0.2 per second in its bucket.
     lines: [{ field: "errors_per_s", name: "Status 5xx", colour: "--plot-error", dash: SOLID, isFilled: true }],
   },
   {
@@ -65,7 +66,7 @@ export function startPlots() {
   let frame = 0;
   const show = () => {
     frame = 0;
-    const rows = combined(samples, [...others.values()]);
+    const rows = bucketed(combined(samples, [...others.values()]));
     for (const plot of plots) plot.show(rows, elections);
     setText("plots-scope", cluster === null ? "" : scope(cluster, samples, others));
   };
@@ -161,7 +162,7 @@ function drawElections(chart, elections) {
   ctx.lineWidth = scale;
   ctx.font = AXIS_FONT.replace(/\d+/, (size) => size * scale);
   [ctx.textAlign, ctx.textBaseline] = ["left", "bottom"];
-  ctx.setLineDash([3 * scale, 3 * scale]);
+  ctx.setLineDash(SOLID);
   for (const { at, node_id: nodeId } of elections.toReversed()) {
     const x = Math.round(chart.valToPos(at, "x", true)) + 0.5;
     if (!(x >= bbox.left && x <= bbox.left + bbox.width + 1)) continue;
@@ -199,16 +200,16 @@ function makeChart(plan, picture, onPoint, onDraw) {
   const options = {
     width: picture.clientWidth || 320,
     height: picture.clientHeight || 140,
-    padding: [16, 18, 0, 0],
+    padding: [16, LABEL_WIDTH_PX, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 7 }, sync: { key: "rates" } },
     scales: {
       x: { time: true, range: (_chart, _first, last) => [(last ?? Date.now() / 1000) - SPAN_S, last ?? Date.now() / 1000] },
-      y: { range: (_chart, _least, most) => [0, Math.max(MIN_TOP, most ?? 0) * 1.08] },
+      y: { range: (_chart, _least, most) => [0, Math.max(plan.minTop ?? MIN_TOP, most ?? 0) * 1.08] },
     },
     axes: [timeAxis(), valueAxis()],
     series: [{}, ...plan.lines.map((line) => series(line))],
-    hooks: { setCursor: [(chart) => onPoint(chart.cursor.idx ?? null)], draw: [onDraw] },
+    hooks: { setCursor: [(chart) => onPoint(chart.cursor.idx ?? null)], draw: [onDraw, lineLabels(plan.lines)] },
   };
   return new globalThis.uPlot(options, [[], ...plan.lines.map(() => [])], picture);
 }
@@ -224,7 +225,7 @@ function series({ colour, dash, isFilled }) {
 }
 
 function timeAxis() {
-  return { ...axis(), size: 28, gap: 9, incrs: [TICK_S], values: (_chart, times) => times.map(hourAndMinute), space: 40 };
+  return { ...axis(), grid: { show: false }, size: 28, gap: 9, incrs: [TICK_S], values: (_chart, times) => times.map(hourAndMinute), space: 40 };
 }
 
 function valueAxis() {

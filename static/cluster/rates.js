@@ -1,15 +1,12 @@
 // The samples of the last five minutes, as columns for plots. Pure functions.
 
+import { LATENCIES, RATES } from "./buckets.js";
+
 export const SPAN_S = 300;
-/** The plot shows a gap between samples that are further apart than this. */
-const GAP_S = 2.5;
 /** Each node takes its samples at its own times. Two samples describe the same second if they are at most this far apart. */
 const SAME_SECOND_S = 0.75;
 /** The sample of another member arrives up to this much later than our own. Until then, its previous one stands in for it. */
 const DELAY_S = 3;
-
-const RATES = ["gets_per_s", "puts_per_s", "deletes_per_s", "errors_per_s"];
-const LATENCIES = ["put_p50_ms", "put_p99_ms", "get_p50_ms", "get_p99_ms"];
 
 /** Appends `received` (oldest first) to `kept`. If their times overlap, the received samples replace the kept ones. */
 export function merged(kept, received) {
@@ -57,14 +54,8 @@ export function isCurrent(samples, own) {
   return samples.length > 0 && samples.at(-1).at >= (own.at(-1)?.at ?? 0) - DELAY_S;
 }
 
-/** Returns a column of times and a column per field. Inserts an empty row where samples are missing. */
-export function columns(samples, fields) {
-  const rows = [];
-  samples.forEach((sample, index) => {
-    const before = samples[index - 1];
-    if (before && sample.at - before.at > GAP_S) rows.push({ at: (before.at + sample.at) / 2 });
-    rows.push(sample);
-  });
+/** Returns a column of times and a column per field. */
+export function columns(rows, fields) {
   return [rows.map(({ at }) => at), ...fields.map((field) => rows.map((row) => row[field] ?? null))];
 }
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+from itertools import pairwise
 
 import pytest
 import pytest_twisted
@@ -24,7 +25,7 @@ async def pixels(page: Page, plot: str) -> str:
 
 
 @pytest_twisted.ensureDeferred
-async def test_samples_are_kept_for_five_minutes_and_a_gap_stays_a_gap(browser: Browser, nodes: FakeNodes) -> None:
+async def test_samples_are_kept_for_five_minutes(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
     await load(page, "rates")
     old = json.dumps([{"at": at, "gets_per_s": at} for at in (1, 200, 201)])
@@ -36,11 +37,7 @@ async def test_samples_are_kept_for_five_minutes_and_a_gap_stays_a_gap(browser: 
     assert [sample["at"] for sample in set_back] == [1, 150, 151], (
         "times always increase, even if the clock is set back"
     )
-    times, gets, puts = await page.evaluate(f"rates.columns({json.dumps(merged)}, ['gets_per_s', 'puts_per_s'])")
-    assert times == [200, 201, 202, 256, 310]
-    assert gets == [200, 7, 7, None, 7]
-    assert puts == [None] * 5
-    assert await page.evaluate(f"rates.isolated({json.dumps(gets)})") == [4]
+    assert await page.evaluate("rates.isolated([200, 7, null, 7])") == [3]
 
 
 @pytest.mark.always
@@ -64,14 +61,11 @@ async def test_requests_appear_in_the_plots_and_their_legends(browser: Browser, 
 
 
 @pytest_twisted.ensureDeferred
-async def test_lines_of_one_plot_differ_in_more_than_colour(browser: Browser, nodes: FakeNodes) -> None:
-    page = await browser.open(nodes.url())
-    await page.until("document.querySelectorAll('.swatch line').length === 9")
-    dashes = await page.evaluate(
-        """[...document.querySelectorAll(".plot")].map(
-            (plot) => [...plot.querySelectorAll("line")].map((line) => line.getAttribute("stroke-dasharray")))"""
-    )
-    assert all(len(set(plot)) == len(plot) for plot in dashes)
+async def test_only_p99_is_dashed(browser: Browser, nodes: FakeNodes) -> None:
+    page = await plot_samples(browser, nodes, samples(1000, 1))
+    names = await page.evaluate("[...document.querySelectorAll('.plot dt')].map((name) => name.textContent)")
+    dashes = await page.evaluate("charts.flatMap((chart) => chart.series.slice(1).map(({dash}) => dash))")
+    assert [name for name, dash in zip(names, dashes, strict=True) if dash] == ["PUT p99", "GET p99"]
 
 
 @pytest_twisted.ensureDeferred
@@ -122,6 +116,71 @@ def samples(begin: float, *values: float) -> list[dict[str, float]]:
     ]
 
 
+async def plot_samples(browser: Browser, nodes: FakeNodes, plotted: list[dict[str, float]], width: int = 900) -> Page:
+    """Open a dashboard whose node has these samples."""
+    simulated = await SimulatedPage.load(browser, nodes.url(), streams=True, before=CHARTS)
+    page = simulated.page
+    await page.resize(width, 600)
+    await page.evaluate(f"node.state.rates.samples = {json.dumps(plotted)}")
+    assert await simulated.advance_until("document.getElementById('live').dataset.state === 'live'", 1000) is not None
+    await page.evaluate(f"{FRAME}.then(() => {FRAME})")
+    return page
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_a_point_has_the_mean_rate_and_the_highest_latency_of_five_seconds(
+    browser: Browser, nodes: FakeNodes
+) -> None:
+    comb = samples(1000, *[5, 0, 0, 0, 0] * 3, 5)
+    comb[5] |= {"get_p50_ms": 2, "get_p99_ms": 90}
+    comb[8] |= {"get_p50_ms": 3, "get_p99_ms": 4}
+    page = await plot_samples(browser, nodes, comb)
+    times, reads, *_ = await page.evaluate("charts[0].data")
+    assert times == [1005, 1010, 1015, 1016]
+    assert reads == [1, 1, 1, 1], "the newest point does not jump to its only second"
+    *_, medians, p99s = await page.evaluate("charts[1].data")
+    assert (medians, p99s) == ([None, 3, None, None], [None, 90, None, None])
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_outage_stays_a_gap_even_within_one_bucket(browser: Browser, nodes: FakeNodes) -> None:
+    page = await plot_samples(browser, nodes, samples(1000, *[2] * 6) + samples(1008, *[8] * 7))
+    times, reads, *_ = await page.evaluate("charts[0].data")
+    assert times == [1005, 1006, 1007.5, 1010, 1015]
+    assert reads == [2, 2, None, 8, 8]
+
+
+@pytest_twisted.ensureDeferred
+@pytest.mark.parametrize("width", [390, 1280])
+async def test_labels_stand_at_the_ends_of_their_lines_and_do_not_overlap(
+    browser: Browser, nodes: FakeNodes, width: int
+) -> None:
+    crowded = {"put_p50_ms": 0.3, "put_p99_ms": 0.4, "get_p50_ms": 0.1, "get_p99_ms": 0.2}
+    rows = [sample | crowded for sample in samples(1000, *[5] * 300)]
+    for row in rows[:150]:
+        row["puts_per_s"] = 9
+    page = await plot_samples(browser, nodes, rows, width)
+
+    async def boxes(selector: str) -> dict[str, dict[str, float]]:
+        return await page.evaluate(
+            f"""Object.fromEntries([...document.querySelectorAll("{selector}")].map(
+                (one) => [one.matches(".line-label") ? one.textContent : "", one.getBoundingClientRect().toJSON()]))"""
+        )
+
+    labels = await boxes("#plot-latency .line-label")
+    names = sorted(labels, key=lambda name: labels[name]["top"])
+    assert names == ["PUT p99", "PUT p50", "GET p99", "GET p50"]
+    assert all(labels[upper]["bottom"] <= labels[lower]["top"] for upper, lower in pairwise(names))
+    picture = (await boxes("#plot-latency .plot-picture"))[""]
+    assert all(box["right"] <= picture["right"] and box["bottom"] <= picture["bottom"] for box in labels.values())
+
+    labels, area = await boxes("#plot-requests .line-label"), (await boxes("#plot-requests .u-over"))[""]
+    assert set(labels) == {"Reads", "Writes"}, "a line without values has no label"
+    assert labels["Reads"]["left"] == pytest.approx(area["right"], abs=8)
+    assert labels["Writes"]["left"] == pytest.approx(area["left"] + area["width"] / 2, abs=8)
+
+
 @pytest_twisted.ensureDeferred
 async def test_the_plots_start_again_if_another_node_responds(browser: Browser, nodes: FakeNodes) -> None:
     simulated = await SimulatedPage.load(browser, nodes.url(), streams=True, before=CHARTS)
@@ -129,14 +188,14 @@ async def test_the_plots_start_again_if_another_node_responds(browser: Browser, 
     await page.evaluate(f"node.state.rates.samples = {json.dumps(samples(1000, 5, 6, 7))}")
     assert await simulated.advance_until("document.getElementById('live').dataset.state === 'live'", 1000) is not None
     await page.evaluate(FRAME)
-    assert await page.evaluate(PLOTTED) == [[1001, 1002, 1003]] * 4
+    assert await page.evaluate(PLOTTED) == [[1003]] * 4
     other = json.dumps(samples(1010, 8, 9))
     await page.evaluate(
         f"node.state.cluster.status.node_id = 'node2'; node.state.rates.samples = {other}; node.sendEvents()"
     )
     assert await page.text("served-node") == "node2"
     await page.evaluate(FRAME)
-    assert await page.evaluate(PLOTTED) == [[1011, 1012]] * 4
+    assert await page.evaluate(PLOTTED) == [[1012]] * 4
 
 
 @pytest_twisted.ensureDeferred
@@ -215,3 +274,20 @@ async def test_elections_are_marked_but_a_leader_that_was_merely_found_is_not(
     assert await show(("node1", 3), ("node1", 3)) == plain
     picture, elected = await show(("node1", 3), ("node2", 4), ("node3", 6))
     assert (picture != plain[0], elected) == (True, ["node2", "node3"])
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_election_is_marked_at_its_own_time_within_a_bucket(browser: Browser, nodes: FakeNodes) -> None:
+    page = await plot_samples(browser, nodes, samples(1000, *[1] * 300), width=1280)
+    items = [
+        {"number": 100 + term, "at": at, "kind": "leader", "node_id": "node2", "term": term}
+        for term, at in ((50, 1001), (51, 1152.5))
+    ]
+    await page.evaluate(f"node.state.changes.items = {json.dumps(items)}; node.sendEvents()")
+    await page.evaluate(f"{FRAME}.then(() => {FRAME})")
+    painted_at = """[1150, 1152.5, 1155].map((at) => {
+        const {ctx, bbox, valToPos} = charts[2];
+        const {data} = ctx.getImageData(Math.round(valToPos(at, "x", true)), bbox.top, 1, bbox.height);
+        return data.filter((alpha, index) => index % 4 === 3 && alpha > 0).length > bbox.height / 2;
+    })"""
+    assert await page.evaluate(painted_at) == [False, True, False]
