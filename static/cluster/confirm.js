@@ -3,7 +3,9 @@
 import { changeFailure, ErrorResponse, isRequestError, isUnauthorized, token } from "../api.js";
 import { $, element, onClick, setText, showMessage } from "../dom.js";
 import { focusNear } from "./focus.js";
+import { showNotice, showSuccess } from "./notice.js";
 import { askForToken } from "../token.js";
+import { untilNextToken } from "../token-requests.js";
 
 const WAITING = "Waiting for the cluster…";
 const FORCE_WARNING = "If you force this, the cluster may lose its quorum and stop. If you can, start the failed voters first.";
@@ -43,7 +45,7 @@ export function confirmChange(requested) {
 export function isReady() {
   if (!isBusy) return true;
   showInDialog("none", `${WAITING} Then you can start the next change.`);
-  showOnPage("none", "");
+  showNotice("none", "");
   open();
   return false;
 }
@@ -58,7 +60,7 @@ function onClose() {
   // The browser refocuses the control that opened the dialog. If that control is now hidden, we focus another.
   const isLost = focused === body || $("confirm-dialog").contains(focused);
   if (isLost && change.opener !== body) focusNear(change.opener);
-  if (isBusy) showOnPage("none", `${change.verb}: waiting for the cluster…`);
+  if (isBusy) showNotice("none", `${change.verb}: waiting for the cluster…`);
 }
 
 async function apply() {
@@ -68,7 +70,8 @@ async function apply() {
   showInDialog("none", WAITING);
   try {
     await current.apply(current.isForced);
-    finish("ok", current.done);
+    $("confirm-dialog").close();
+    showSuccess(current.done);
   } catch (error) {
     explain(current, error);
   } finally {
@@ -79,9 +82,10 @@ async function apply() {
 function explain(current, error) {
   if (isUnauthorized(error)) {
     const isMissing = !token.get();
-    const text = isMissing ? "This needs your token: enter it under Token, and try again." : "The node rejected this token.";
+    const text = untilNextToken(isMissing ? "This needs your token: enter it under Token, and try again." : "The node rejected this token.");
     if (!isOpen()) return fail(current, text); // The user closed the dialog, so don't move the focus.
-    finish("bad", text);
+    $("confirm-dialog").close();
+    showNotice("bad", text);
     askForToken();
   } else if (error instanceof ErrorResponse && error.code === "quorum_at_risk") {
     offerForce(current, error);
@@ -104,12 +108,7 @@ function offerForce(current, error) {
 
 function fail(current, text) {
   if (isOpen()) showInDialog("bad", text);
-  else showOnPage("bad", `${current.verb}: ${text}`);
-}
-
-function finish(level, text) {
-  $("confirm-dialog").close();
-  showOnPage(level, text);
+  else showNotice("bad", `${current.verb}: ${text}`);
 }
 
 function isOpen() {
@@ -118,10 +117,6 @@ function isOpen() {
 
 function showInDialog(level, text) {
   showMessage("confirm-message", level, text);
-}
-
-function showOnPage(level, text) {
-  showMessage("members-message", level, text);
 }
 
 function setBusy(now) {

@@ -4,6 +4,7 @@ import { postJson } from "../api.js";
 import { confirmChange, isReady, startConfirm } from "./confirm.js";
 import { consequencesOfAdding, consequencesOfRemoving, consequencesOfTransfer } from "./consequences.js";
 import { $, onClick } from "../dom.js";
+import { hasJoined, hasLeft, leads } from "./notice.js";
 
 /** Returns {update, transfer, remove}. The buttons on the cards call the last two. */
 export function startMembers() {
@@ -40,7 +41,7 @@ function add(cluster) {
       await postJson("raft/join", member);
       $("add-form").reset();
     },
-    done: `${member.node_id} is a member now${member.voter ? ", and becomes a voter once it has caught up" : ""}.`,
+    done: hasJoined(member.node_id, member.voter),
   });
 }
 
@@ -52,7 +53,7 @@ function remove(nodeId, cluster) {
     verb: `Remove ${nodeId}`,
     isHarmful: true,
     apply: (isForced) => postJson("raft/remove", isForced ? { node_id: nodeId, force: true } : { node_id: nodeId }),
-    done: `${nodeId} is not a member any more.`,
+    done: hasLeft(nodeId),
   });
 }
 
@@ -62,6 +63,6 @@ function transfer(nodeId, cluster) {
     points: consequencesOfTransfer(nodeId, cluster),
     verb: `Make ${nodeId} the leader`,
     apply: () => postJson("raft/transfer", { node_id: nodeId }),
-    done: `${nodeId} leads now.`,
+    done: leads(nodeId),
   });
 }

@@ -5,6 +5,7 @@ import { showCards } from "./cards.js";
 import { startChanges } from "./changes.js";
 import { setText } from "../dom.js";
 import { startMembers } from "./members.js";
+import { checkNotice } from "./notice.js";
 import { startPlots } from "./plots.js";
 
 /** Returns the callbacks for `startFeed`, plus `onStale(since)`. See `showStaleNote` for `since`. */
@@ -19,6 +20,7 @@ export function startCluster() {
     if (current === null) return;
     showBanner(current, changes.leaderlessSince(), isStale);
     showCards(current, members, isStale);
+    checkNotice(isStale ? null : current);
   }
 
   return {

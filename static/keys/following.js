@@ -6,7 +6,7 @@ import { showOutdated } from "./editor.js";
 import { reloadHistory } from "./history.js";
 import { showAtValue } from "./messages.js";
 import { isLocked } from "./panel.js";
-import { openKey, readAgain } from "./reading.js";
+import { openKey, readAgain, showUntilNextRead } from "./reading.js";
 import { refreshAll, repeatValueSearch, setFollowing } from "./search.js";
 import { treeState } from "./tree.js";
 import { refreshAfter } from "./updates.js";
@@ -85,6 +85,6 @@ async function showChange({ key, revision, name }) {
     if (isCurrentVisible() && isShown()) showAtValue("none", `${TEXTS.put} This is its new value.`);
   } else if (currentItem()?.key !== key || currentItem().bytes !== undefined) {
     showNoValue(key, "This key does not exist.", "Create it");
-    showAtValue("warn", TEXTS[name]);
+    showUntilNextRead("warn", TEXTS[name]);
   }
 }

@@ -4,6 +4,7 @@ import { changeFailure, ErrorResponse, isOutcomeUnknown, isUnauthorized, token }
 import { showMessage } from "../dom.js";
 import { hasSignedIn } from "../rights.js";
 import { askForToken, askToSignIn } from "../token.js";
+import { untilNextToken } from "../token-requests.js";
 
 /** Maps a place to the view that has nothing to show if a read for that place is refused. */
 const VIEW_OF = { tree: "keys", recent: "recent", locks: "locks", services: "services" };
@@ -63,8 +64,8 @@ function needsToken(error, place, repeat) {
     return "";
   }
   if (mayTakeFocus(place)) askForToken();
-  if (rejectedToken) return "The node rejected this token. Enter the right one under Token.";
-  return "This needs your token: enter it under Token. It is in the file “token” in your client folder.";
+  if (rejectedToken) return untilNextToken("The node rejected this token. Enter the right one under Token.");
+  return untilNextToken("This needs your token: enter it under Token. It is in the file “token” in your client folder.");
 }
 
 /** The token field must not take the focus while the user works elsewhere. */

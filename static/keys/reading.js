@@ -87,6 +87,11 @@ async function load(key) {
   }
 }
 
+/** Shows a message about the key's present state. The next read removes it. */
+export function showUntilNextRead(level, text) {
+  showAtValue(level, (lastMessage = text));
+}
+
 function clearMessage() {
   if ($("value-message").textContent === lastMessage) showAtValue("none", "");
 }

@@ -109,7 +109,7 @@ function leaseCells({ id, name, owner, key_count: keys, ttl }) {
 }
 
 async function release(lock) {
-  if (await confirmRelease(lock.key, holderOf(lock))) await change(() => releaseLock(lock), "The lock is released.");
+  if (await confirmRelease(lock.key, holderOf(lock))) await change(() => releaseLock(lock), "The lock was released.");
 }
 
 async function end(id) {

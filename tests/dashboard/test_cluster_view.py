@@ -344,6 +344,23 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
 
 
 @pytest_twisted.ensureDeferred
+async def test_only_the_first_step_in_the_banner_is_bold(browser: Browser, nodes: FakeNodes) -> None:
+    bold = """[...document.querySelectorAll("#banner-next, #banner-next *, #missing *")]
+        .filter((one) => one.checkVisibility() && getComputedStyle(one).fontWeight > 400).map((one) => one.textContent)"""
+    nodes.down.add("node3")
+    await nodes.stop("node3")
+    page = await open_live(browser, nodes)
+    await page.until_text("banner-next", "Start node3 again")
+    (step,) = await page.evaluate(bold)
+    assert re.fullmatch(r"Next: Start node3 again[^.]*\.", step)
+    assert (await page.text("banner-next")).startswith(f"{step} If ")
+    nodes.cluster.leader = None
+    await nodes.stop("node2")
+    await page.until("!document.getElementById('missing').hidden")
+    assert await page.evaluate(bold) == ["Start these nodes again"]
+
+
+@pytest_twisted.ensureDeferred
 async def test_the_banner_explains_elections_in_the_colour_of_a_warning(browser: Browser, nodes: FakeNodes) -> None:
     page = await open_live(browser, nodes)
     assert await page.text("banner-change") == ""

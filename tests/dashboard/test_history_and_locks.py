@@ -174,7 +174,7 @@ async def test_a_lock_is_shown_survives_an_edit_and_is_released_only_from_its_ho
     await page.until_text("locks-rows", "“bob”")
     await page.click_on(labelled("Release: job"))
     await keys.answer("yes")
-    await keys.message("The lock is released", "locks-message")
+    await keys.message("The lock was released", "locks-message")
     assert stored(node, "job")["code"] == "key_not_found"
 
 

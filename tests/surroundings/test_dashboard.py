@@ -100,7 +100,7 @@ async def test_a_lock_is_released(keys: KeysPage, place: Place) -> None:
         await keys.page.click("to-locks")
         await keys.page.click_on(labelled("Release: jobs/nightly"))
         await keys.answer("yes")
-        await keys.message("The lock is released", "locks-message")
+        await keys.message("The lock was released", "locks-message")
         place.admin.put("jobs/done", "yes", fence=lock)
     assert stored(place, "jobs/") == {}
 
