@@ -7,6 +7,9 @@ But glibc never returns a *hole*: freed memory that lies below a block in use. I
 would, but that visits every hole in one call, and so stalls a node with a large store. Instead, we
 *sweep* the heap: we allocate the largest holes, tell the system to drop their pages, and free them
 again. A sweep can stop at any point. The holes that it leaves out remain available for new values.
+
+A swept hole still counts against ``ulimit -d`` and ``ulimit -v``, because it keeps its addresses.
+Under such a limit, we accept the page faults: large blocks stay out of the heap, and no sweep runs.
 """
 
 from __future__ import annotations
@@ -18,10 +21,16 @@ import time
 from typing import Any
 
 from minicloud.common.tasks import RepeatingTask
+from minicloud.service.memory_limit import has_address_limit
 
 REUSED_BLOCK_BYTES = 4 * 1024 * 1024
 """A freed block below this size stays in the heap. That covers 1 MiB in base64, in a buffer with
 room to grow. A larger block gets its own pages, which glibc returns as soon as the block is freed.
+"""
+
+LIMITED_BLOCK_BYTES = 256 * 1024
+"""Replaces REUSED_BLOCK_BYTES under a ``ulimit``. Unless we set such a threshold, glibc raises its
+own over time, and then keeps tens of megabytes after many key listings.
 """
 
 SPARE_BYTES = 16 * 1024 * 1024
@@ -53,9 +62,13 @@ class Heap:
         self._sweeping = RepeatingTask(self._sweep, SWEEP_INTERVAL_S, "sweeping the heap", reactor)
 
     def start(self) -> None:
-        """Keep large blocks in the heap from now on, and begin to sweep."""
-        if platform.libc_ver()[0] == "glibc":
-            self._libc = _load_libc()
+        """Unless a ``ulimit`` is set, keep large blocks in the heap, and begin to sweep."""
+        if platform.libc_ver()[0] != "glibc":
+            return
+        self._libc = _load_libc()
+        if has_address_limit():
+            self._libc.mallopt(_M_MMAP_THRESHOLD, LIMITED_BLOCK_BYTES)
+        else:
             self._libc.mallopt(_M_MMAP_THRESHOLD, REUSED_BLOCK_BYTES)
             self._libc.mallopt(_M_TRIM_THRESHOLD, SPARE_BYTES)
             self._sweeping.start(now=False)

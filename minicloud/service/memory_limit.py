@@ -37,6 +37,14 @@ def memory_limit(root: Path = Path("/")) -> int:
     return min((limit for limit in (*_cgroup_limits(root), *_system_limits()) if 0 < limit < _UNLIMITED), default=0)
 
 
+def has_address_limit() -> bool:
+    """Return whether ``ulimit -d`` or ``ulimit -v`` is set. They count addresses, not used pages."""
+    if resource is None:
+        return False
+    kinds = (resource.RLIMIT_DATA, resource.RLIMIT_AS)
+    return any(resource.getrlimit(kind)[0] != resource.RLIM_INFINITY for kind in kinds)
+
+
 def _cgroup_limits(root: Path) -> Iterator[int]:
     """Yield the limits of this process's cgroup and of its ancestors, in versions 1 and 2. See cgroups(7) and proc(5)."""
     groups: dict[str, str] = {}

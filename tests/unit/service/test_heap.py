@@ -69,6 +69,24 @@ def test_a_sweep_stops_at_its_limits(limit):
     assert in_new_process(returned_of_30_holes, **limit) < 7 * MB
 
 
+def freed_addresses_under_a_limit(kind):
+    import resource  # Windows has no such module.
+
+    resource.setrlimit(getattr(resource, kind), (2**40, 2**40))
+    clock = start_sweeping()
+    assert not clock.getDelayedCalls(), "a sweep is planned"
+    bytes(8 * MB)  # Without a fixed threshold, glibc would raise its own to this size.
+    values = [b"v" * size for size in [300_000] * 200]
+    before = virtual_bytes()
+    del values[::2]
+    return before - virtual_bytes()
+
+
+@pytest.mark.parametrize("kind", ["RLIMIT_DATA", "RLIMIT_AS"])
+def test_under_a_ulimit_a_freed_value_gives_its_addresses_back(kind):
+    assert in_new_process(freed_addresses_under_a_limit, kind=kind) > 24 * MB
+
+
 def growth_while_values_are_replaced():
     clock = start_sweeping()
     random = Random(1)
