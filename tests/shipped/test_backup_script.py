@@ -44,12 +44,14 @@ def machine(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def back_up(machine: Path, *further: str, ending: str = "", public_key: str = "backup.pub") -> int:
+def back_up(
+    machine: Path, *further: str, ending: str = "", public_key: str = "backup.pub", client: str = "backup-client"
+) -> int:
     """Run the script, and return its status. ``cloudctl`` prints a password, and then runs ``ending``."""
     cloudctl = machine / "bin/cloudctl"
     cloudctl.write_text(f"#!/bin/sh\necho hunter2\n{ending}\n")
     cloudctl.chmod(0o755)
-    command = ["bash", machine / "bin/minicloud-backup", "backup-client", public_key, FILE, *further]
+    command = ["bash", machine / "bin/minicloud-backup", client, public_key, FILE, *further]
     done = subprocess.run(command, cwd=machine, capture_output=True, check=False)
     (machine / "stderr").write_bytes(done.stderr)
     return done.returncode
@@ -164,6 +166,48 @@ def test_the_backups_may_lie_on_a_share_without_permissions_and_hard_links(machi
     good = (machine / FILE).read_bytes()
     assert warns_of(machine, b"")
     assert [kept.read_bytes() for kept in machine.glob(f"{FILE}.kept-*")] == [good]
+
+
+@pytest.fixture
+def busybox(machine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave only BusyBox's tools, bash and age on the PATH, as on Alpine."""
+    if (program := shutil.which("busybox")) is None:
+        pytest.skip("busybox is not installed")
+    names = subprocess.check_output([program, "--list"], text=True).split()
+    others = {name: shutil.which(name) for name in ("age", "bash", "cksum")}  # Debian's BusyBox lacks cksum.
+    (machine / "tools").mkdir()
+    for name, target in (others | dict.fromkeys(names, program)).items():
+        (machine / "tools" / name).symlink_to(target)
+    monkeypatch.setenv("PATH", str(machine / "tools"))
+
+
+@pytest.mark.medium
+@pytest.mark.usefixtures("busybox")
+@pytest.mark.parametrize("further", [(), (METRICS,)], ids=["without metrics", "with metrics"])
+def test_the_script_works_with_the_tools_of_busybox(machine: Path, further: tuple) -> None:
+    (machine / "backup-client").mkdir()
+    assert not warns_of(machine, REAL_BACKUP.read_bytes(), *further)
+    assert (machine / "stderr").read_text() == ""
+    assert warns_of(machine, b"", *further)
+    assert len(backups_in(machine)) == 2
+
+
+@pytest.mark.medium
+@pytest.mark.usefixtures("busybox")
+def test_a_missing_client_folder_records_0_with_the_tools_of_busybox(machine: Path) -> None:
+    assert back_up(machine, METRICS, client="missing/client", ending="exit 2") != 0
+    assert f'{METRIC}{{backup="backup"}} 0\n' in (machine / METRICS).read_text()
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("client", ["a client/", "link", "link/../a client", "{}/link", "~/client/"])
+def test_the_hidden_file_has_the_name_that_0_17_gave_it(machine: Path, client: str) -> None:
+    (machine / "a client").mkdir()
+    (machine / "link").symlink_to("a client")
+    client = client.format(machine)
+    assert back_up(machine, client=client, ending="""echo '"expires_in":null'""") == 0
+    checksum = subprocess.check_output(["cksum"], input=f"{(machine / client).resolve()}\n", text=True).split()[0]
+    assert (machine / FILE).with_name(f".minicloud-backup-{checksum}").exists()
 
 
 @pytest.mark.thorough
