@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from minicloud.cli.history_rules import WARNING_TIMEOUT_S
 from minicloud.cli.invocation import Invocation
 from minicloud.cli.reactor_thread import wait
 
 if TYPE_CHECKING:
     from minicloud.client import TwistedClient
+
+MEMBERS_TIMEOUT_S = 0.5
+"""How long the members have to report ``auth_reads``. A frozen member uses all of that time."""
 
 
 def client_with(ctl: Invocation, secret: str) -> TwistedClient:
@@ -20,12 +22,12 @@ def client_with(ctl: Invocation, secret: str) -> TwistedClient:
     return Invocation(evolve(ctl.options, token=secret, token_file=None)).client
 
 
-def anybody_may_read(ctl: Invocation) -> bool:
+def anybody_may_read(ctl: Invocation, timeout_s: float) -> bool:
     """Return whether a read without a token succeeds. Raises ClientError if that stays unknown."""
     from minicloud.client import Unauthorized
 
     try:
-        wait(client_with(ctl, "").page(limit=1, keys_only=True, stale=True))
+        wait(client_with(ctl, "").with_timeout(timeout_s).page(limit=1, keys_only=True, stale=True))
     except Unauthorized:
         return False
     return True
@@ -35,7 +37,7 @@ def open_reads_by_member(ctl: Invocation) -> dict[str, bool]:
     """Return for each member whether anybody may read there. Leave it out if that stays unknown."""
     from minicloud.client import ClientError
 
-    timeout_s = min(ctl.options.timeout_s, WARNING_TIMEOUT_S)
+    timeout_s = min(ctl.time_left_s(), MEMBERS_TIMEOUT_S)
     try:
         reports = wait(ctl.client.with_timeout(timeout_s).status())
     except ClientError:
@@ -47,7 +49,8 @@ def open_reads_by_member(ctl: Invocation) -> dict[str, bool]:
             is_open[report.node_id] = not auth_reads
         elif report.status is not None and not report.relayed_by:
             # A node before 0.17 does not report the setting, so try a read there.
-            options = evolve(ctl.options, servers=(report.server,), follows_folder=False, timeout_s=timeout_s)
+            options = evolve(ctl.options, servers=(report.server,), follows_folder=False)
+            timeout_s = min(ctl.time_left_s(), MEMBERS_TIMEOUT_S)
             with suppress(ClientError):
-                is_open[report.node_id] = anybody_may_read(Invocation(options))
+                is_open[report.node_id] = anybody_may_read(Invocation(options), timeout_s)
     return is_open
