@@ -79,6 +79,18 @@ def test_time_without_a_leader_does_not_count():
     check(world)
 
 
+def freeze_and_elect_n2(world):
+    """The leader dies while n2 is frozen. n2 wakes before it hears from the others."""
+    world.process("n2").stop_acting()
+    world.cut_power("n1")
+    world.run(6.0)
+    isolate(world, "n2")
+    world.process("n2").act_again()
+    world.run(0.1)
+    rejoin(world, "n2")
+    return elect(world, "n2")
+
+
 @pytest.mark.parametrize("last_seen", ["a heartbeat", "the write", "a checkpoint"])
 def test_a_key_expires_in_time_under_a_leader_that_was_frozen_as_a_follower(last_seen):
     world = cluster_with_key(2)
@@ -90,18 +102,21 @@ def test_a_key_expires_in_time_under_a_leader_that_was_frozen_as_a_follower(last
         world.until(lambda: store.get("lock").value == b"renewed", 1.0, "n2 has the write")
     else:
         world.until(lambda: store.clock.covered, 1.0, "n2 has a checkpoint")
-    world.process("n2").stop_acting()
-    world.cut_power("n1")
-    world.run(6.0)
-    isolate(world, "n2")
-    world.process("n2").act_again()
-    world.run(0.1)
-    rejoin(world, "n2")
-    elect(world, "n2")
+    freeze_and_elect_n2(world)
     world.run(1.0)
     assert exists(world)
     world.run(1.3)
     assert not exists(world)
+
+
+def test_a_leader_that_was_frozen_as_a_follower_keeps_the_time_since_the_last_checkpoint():
+    world = cluster_with_key(120)
+    world.run(22.0)
+    store = world.store("n2")
+    assert not store.clock.covered
+    node = freeze_and_elect_n2(world).node
+    world.run(1.0)
+    assert 120 - node.expires_in("lock", store.get("lock")) == pytest.approx(23.0, abs=0.5)
 
 
 def test_a_rolling_restart_loses_no_time_and_all_nodes_agree():

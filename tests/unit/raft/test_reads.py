@@ -313,6 +313,29 @@ def test_an_uncommitted_change_decides_who_is_a_majority_with_the_leader(before:
         assert (ReadIndexReply(leader.current_term, number, leader.commit_index) in sent) == (node_id in short)
 
 
+def test_a_new_leader_answers_no_followers_read_before_it_has_committed_in_its_term() -> None:
+    """Until then, it may not know that its predecessor has committed a write."""
+    network = led()
+    network.holding = lambda packet: packet.sender != "a"
+    index = network.propose(b"acknowledged")
+    network.settle()
+    network.holding = lambda packet: True
+    for reply in list(network.held):
+        network.deliver(reply)
+    assert network["a"].commit_index == index
+    network.crash("a")
+    network.held.clear()
+
+    network.holding = lambda packet: isinstance(packet.message, AppendReply)
+    assert network.elect("b").commit_index < index
+    read = network.read("c")
+    network.settle()
+    assert not any(isinstance(packet.message, ReadIndexReply) for packet in network.sent)
+    network.release()
+    network.heartbeat()
+    assert network.servers["c"].reads_done[read] > index
+
+
 def test_a_request_of_another_term_gets_no_read_index() -> None:
     network = led()
     term = network["a"].current_term
