@@ -31,6 +31,15 @@ $OutputEncoding = [Text.Encoding]::ASCII
 """
 STATUS = "curl.exe -o response -w '%{http_code}'"
 AS_JSON = '-H "Content-Type: application/json"'
+TASK_SCHEDULER = """\
+function New-ScheduledTaskAction($Execute, $Argument) { @{ Program = $Execute; Arguments = $Argument } }
+function New-ScheduledTaskTrigger([switch]$Daily, [datetime]$At) { if ($Daily) { "daily at $($At.Hour)" } }
+function Register-ScheduledTask($TaskName, $Action, $Trigger) {
+  $process = Start-Process $Action.Program -ArgumentList $Action.Arguments -NoNewWindow -Wait -PassThru
+  "$Trigger, status $($process.ExitCode)"
+}
+"""
+"""Stands in for Task Scheduler's commands, and runs a task as soon as it is registered."""
 
 
 @pytest.fixture
@@ -63,6 +72,12 @@ def enter(cluster: Cluster, lines: str) -> str:
 def line_to(step: str) -> str:
     (line,) = re.findall(rf"^\| {step} \| `(.+)` \|$", document.read("docs/moving.md"), flags=re.MULTILINE)
     return line
+
+
+def block_with(words: str, guide: str = "docs/windows.md") -> str:
+    """Return the guide's block for PowerShell that has these words."""
+    (text,) = (each.text for each in document.blocks(guide) if each.language == "powershell" and words in each.text)
+    return text
 
 
 def test_keys_are_written_at_the_leader_and_read_anywhere(cluster: Cluster) -> None:
@@ -144,7 +159,7 @@ def test_keys_survive_a_killed_leader_and_a_restart(cluster: Cluster) -> None:
 
 
 def test_a_token_protects_writes_once_the_nodes_have_it(cluster: Cluster) -> None:
-    put = f'$env:AUTH_TOKEN = "{TOKEN}"; {STATUS} -X PUT http://127.0.0.1:9001/kv/door'
+    put = f"{block_with(TOKEN)}{STATUS} -X PUT http://127.0.0.1:9001/kv/door"
     assert enter(cluster, f"{put} -d open") == "200"
 
     cluster.kill(*NAMES)
@@ -171,11 +186,34 @@ def test_the_advice_for_quotes_and_empty_values_works(cluster: Cluster) -> None:
     enter(cluster, """cloudctl put shop '{"dark":true}'""")
     assert node.get("shop") == b"{dark:true}"
 
-    (block,) = document.blocks("docs/windows.md")
-    save, *puts = block.text.splitlines()
+    save, *puts = block_with("WriteAllText").splitlines()
     assert save.replace(value, "VALUE") in HOW_TO_KEEP_QUOTES
     for put in puts:
-        enter(cluster, """cloudctl put shop '""'""")
+        enter(cluster, block_with("put banner").replace("banner", "shop"))
         assert node.get("shop") == b""
         enter(cluster, f"{save}\n{put}")
         assert node.get("shop").decode() == value
+
+
+def test_the_advice_for_files_and_pipes_keeps_text_outside_ascii(cluster: Cluster) -> None:
+    export, load = block_with("--to").splitlines()
+    enter(cluster, f"cloudctl put shop/größe café\n{export}\ncloudctl delete shop/größe\n{load}")
+    legacy_console = "[Console]::OutputEncoding = [Text.Encoding]::GetEncoding(437)\n"
+    check = "(cloudctl get shop/größe) -ceq 'café'"
+    assert enter(cluster, legacy_console + check) == "False"
+    assert enter(cluster, legacy_console + block_with("OutputEncoding") + check) == "True"
+
+
+def test_the_nightly_task_runs_once_and_is_no_failure_on_the_other_machine(cluster: Cluster) -> None:
+    """Only the three paths differ from the guide."""
+    (cluster.folder / "client").mkdir()
+    (cluster.folder / "client/servers").write_text(cluster.up[0].url)
+    task = (
+        block_with("Register-ScheduledTask", "docs/locks.md")
+        .replace(r"'C:\src\minicloud\.venv\Scripts\cloudctl.exe'", "(Get-Command cloudctl).Source")
+        .replace(r"C:\report\client", "client")
+        .replace(r"C:\report\report.exe", "cloudctl add reports")
+    )
+    assert enter(cluster, TASK_SCHEDULER + task).endswith("daily at 3, status 0")
+    assert enter(cluster, TASK_SCHEDULER + task) == "daily at 3, status 0"
+    assert cluster.up[0].get("reports") == b"1"

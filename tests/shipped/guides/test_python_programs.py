@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TextIO
@@ -70,6 +70,7 @@ def save_web_services(folder: Path) -> None:
         "service.py": "web-service",
         "api.py": "fastapi-service",
         "address.py": "fastapi-lease",
+        "reports.py": "fastapi-leader",
         "processors.py": "django",
         "test_site.py": "settings-test",
     }
@@ -160,8 +161,9 @@ def logging_to(log: Path, command: list[str], servers: str) -> Iterator[subproce
     assert "Traceback" not in log.read_text()
 
 
-def page_at(port: int) -> str:
-    with suppress(OSError), build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}/", timeout=TIMEOUT_S) as page:
+def page_at(port: int, path: str = "") -> str:
+    url = f"http://127.0.0.1:{port}/{path}"
+    with suppress(OSError), build_opener(ProxyHandler({})).open(url, timeout=TIMEOUT_S) as page:
         return page.read().decode()
     return ""
 
@@ -190,12 +192,13 @@ def test_the_services_recover_from_an_outage_that_outlasts_their_ttls(
     def lease_of_address() -> int | None:
         return next((item.document["lease"] for item in kv.list("services/web1")), None)
 
-    gevent_port, uvicorn_port, address_port = free_ports(3)
+    gevent_port, uvicorn_port, address_port, reports_port = free_ports(4)
     save_web_services(tmp_path)
     commands = {
         "gevent": server_command("gevent", gevent_port),
         "uvicorn": server_command("uvicorn", uvicorn_port),
         "address": [sys.executable, "-m", "uvicorn", "--port", str(address_port), "address:app"],
+        "reports": [sys.executable, "-m", "uvicorn", "--port", str(reports_port), "reports:app"],
         "leader": [sys.executable, "-c", cluster.with_ports(PROGRAMS["cron-job"])],
         "flag": [sys.executable, "-c", cluster.with_ports(PROGRAMS["feature-flag"])],
     }
@@ -205,6 +208,7 @@ def test_the_services_recover_from_an_outage_that_outlasts_their_ttls(
             programs.enter_context(logging_to(tmp_path / f"{name}.log", command, cluster.servers))
         wait_until_served("Before")
         wait_until_logged("leader", "report 1")
+        wait_until_logged("reports", "report 1")
         wait_until_logged("flag", "dark mode: off")
         first_lease = wait_for(lease_of_address, "the address is published")
 
@@ -212,6 +216,7 @@ def test_the_services_recover_from_an_outage_that_outlasts_their_ttls(
             (cluster.kill if outage == "killed" else cluster.freeze)(name)
         wait_until_logged("address", "The address is not published")
         wait_until_logged("leader", "Standing by" if outage == "killed" else "is lost")
+        wait_until_logged("reports", "Standing by")
         wait_until_logged("gevent", "are stale")
         wait_until_served("Before")
         for name in NAMES:
@@ -223,9 +228,100 @@ def test_the_services_recover_from_an_outage_that_outlasts_their_ttls(
         wait_until_served("After")
         wait_until_logged("flag", "dark mode: on")
         wait_until_logged("leader", f"report {int(kv['report/number']) + 2}")
+        wait_until_logged("reports", f"report {int(kv['reports-written']) + 2}")
         wait_for(lambda: lease_of_address() not in (None, first_lease), "the address is published again")
     assert "services/web1" not in kv, "a service that stops takes its address back"
     assert kv.count("rollout/site/") == 0, "each worker deletes its record"
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")
+@pytest.mark.parametrize("trouble", ["typo", "outage"])
+def test_a_worker_that_starts_during_trouble_has_the_last_valid_settings(
+    cluster: CloudctlCluster, kv: Client, tmp_path: Path, trouble: str
+) -> None:
+    """If a new worker fails to import the application, gunicorn ends with all its workers."""
+    gunicorn_port, uvicorn_port = free_ports(2)
+    save_web_services(tmp_path)
+    kv["site/greeting"] = "Welcome"
+    # Without --preload, each worker starts its own settings. This one is replaced after each request.
+    gunicorn = [
+        sys.executable,
+        "-m",
+        "gunicorn",
+        "--max-requests=1",
+        f"--bind=127.0.0.1:{gunicorn_port}",
+        "service:app",
+    ]
+    with logging_to(tmp_path / "gunicorn.log", gunicorn, cluster.servers) as server:
+        wait_for(lambda: page_at(gunicorn_port), "gunicorn serves")
+        if trouble == "typo":
+            kv["site/greeting"] = b"\xff is not UTF-8"
+        else:
+            cluster.kill(*NAMES)
+        # The first of these workers may have started before the trouble.
+        pages = [wait_for(lambda: server.poll() or page_at(gunicorn_port), "a new worker serves") for _ in range(2)]
+        assert server.poll() is None, (tmp_path / "gunicorn.log").read_text()
+        assert [page.split()[0] for page in pages] == ["Welcome", "Welcome"]
+        assert pages[0] != pages[1]
+    with logging_to(tmp_path / "uvicorn.log", server_command("uvicorn", uvicorn_port), cluster.servers) as server:
+        assert wait_for(lambda: server.poll() or page_at(uvicorn_port), "uvicorn serves") == '"Welcome"'
+
+
+FIRST_REQUESTS = """
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from website import live
+
+together = threading.Barrier(8)
+
+def first_request(_):
+    together.wait()
+    return live()
+
+with ThreadPoolExecutor(8) as threads:
+    print(len(set(threads.map(first_request, range(8)))))
+"""
+
+
+@pytest.mark.thorough
+def test_threads_that_ask_at_once_share_one_instance_of_the_settings(cluster: CloudctlCluster, tmp_path: Path) -> None:
+    save_web_services(tmp_path)
+    printed = subprocess.check_output(
+        [sys.executable, "-c", FIRST_REQUESTS],
+        cwd=tmp_path,
+        env=environment(MINICLOUD_SERVER=cluster.servers),
+        text=True,
+        timeout=TIMEOUT_S,
+    )
+    assert printed == "1\n"
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot ask a server to stop")
+def test_both_workers_of_fastapi_serve_while_one_leads_and_the_other_takes_over(
+    cluster: CloudctlCluster, kv: Client, tmp_path: Path
+) -> None:
+    def worker(name: str, port: int) -> AbstractContextManager[subprocess.Popen[bytes]]:
+        command = [sys.executable, "-m", "uvicorn", "--port", str(port), "reports:app"]
+        return logging_to(tmp_path / f"{name}.log", command, cluster.servers)
+
+    def reports_of(name: str) -> list[int]:
+        return [int(number) for number in re.findall(r"^report (\d+)", (tmp_path / f"{name}.log").read_text(), re.M)]
+
+    first_port, second_port = free_ports(2)
+    save_web_services(tmp_path)
+    with ExitStack() as later:
+        with worker("first", first_port):
+            wait_for(lambda: reports_of("first"), "the first worker leads")
+            later.enter_context(worker("second", second_port))
+            for port in (first_port, second_port):
+                wait_for(partial(page_at, port, "openapi.json"), "each worker serves")
+            wait_for(lambda: [lock.waiter_count for lock in kv.locks()] == [1], "one worker waits for the lock")
+        written = len(reports_of("second"))
+        wait_for(lambda: len(reports_of("second")) > written, "the second worker takes over")
+    assert set(reports_of("first")).isdisjoint(reports_of("second"))
+    assert "leaders/reports" not in kv, "a worker that stops releases the lock"
 
 
 OTHER_WEB_TESTS = """

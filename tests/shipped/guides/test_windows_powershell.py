@@ -25,6 +25,7 @@ TRAPS = {
     "a backslash does not continue a line": r"\\$",
     "@ needs quotes": r"\s@\w",
     "Windows lacks this program": r"(?:^|\()\s*(?:python3|openssl|printf|umask|chmod|grep|sed) ",
+    "Windows has no sh": r"(?:^|[\s/(])(?:sh|bash)(?:\s|$)|\./\S+\.sh\b",
 }
 
 ON_LINUX_SERVERS = {
@@ -45,6 +46,9 @@ EXCEPTIONS = {
     "-w json > etcd.json": "base64 is ASCII, and cloudctl reads UTF-16",
     'token list > "tokens$n.txt"': "only PowerShell itself reads the file",
     "--client pipeline-client": "it runs in CI, and the text links to the form for PowerShell",
+    "./backup.sh": "it stands for a program of the reader's own",
+    "./build.sh": "it stands for a program of the reader's own",
+    "./reload.sh": "it stands for a program of the reader's own",
 }
 
 _QUOTED = re.compile(r""""[^"]*"|'[^']*'""")
@@ -84,6 +88,9 @@ def commands_for_powershell(guide: str) -> list[str]:
         "cloudctl put color \\",
         "consul kv import @keys.json",
         "python3 -m venv .venv",
+        "cloudctl run shop/ -- sh report.sh",
+        "cloudctl lock deploy -- ./deploy.sh",
+        "cloudctl watch shop/ -- /bin/bash -c 'echo changed'",
     ],
 )
 def test_each_trap_is_found(command: str) -> None:
