@@ -11,19 +11,25 @@ import inspect
 import json
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence, Set
+from enum import Enum
+from functools import partial
 from itertools import groupby
 from typing import Any
 
 from attrs import evolve, field, frozen
 
-from minicloud.client.settings import defaults
-from minicloud.client.settings.faults import Fault
+from minicloud.client.settings import defaults, validators
+from minicloud.client.settings.causes import build
+from minicloud.client.settings.faults import REFUSALS, Fault
 from minicloud.client.settings.fields import ModelField, set_argument
 from minicloud.client.settings.generated import Generated
-from minicloud.client.settings.matching import Entry, is_taken, match_field, match_item
+from minicloud.client.settings.hints import hints_for_json, hints_for_keys
+from minicloud.client.settings.matching import Entry, match_fields, match_item
+from minicloud.client.settings.names import Selection, entries_of
+from minicloud.client.settings.nesting import nested_fields
 from minicloud.client.settings.scalars import is_utf8, read_scalar, untyped
-from minicloud.client.settings.shapes import ANY_DICT, Form, Shape, narrowed_to_default
-from minicloud.client.settings.slots import REFUSALS, Slot
+from minicloud.client.settings.shapes import Form, Shape, narrowed_to_default
+from minicloud.client.settings.slots import Attempt, Slot, SlotPath
 
 
 @frozen(kw_only=True)
@@ -51,41 +57,51 @@ def convert(
     *,
     generated: Generated | None = None,
 ) -> Conversion:
-    """Build the settings from the keys of each prefix."""
+    """Build the settings from the keys of each prefix. ``generated`` keeps their random defaults."""
     try:
-        return _convert(model, values, may_be_empty)
+        return _convert(model, values, may_be_empty, generated)
     except RecursionError:
         return Conversion(faults=(Fault(tuple(values), "a key or a value is nested too deeply", "too_deep"),))
 
 
-def _convert(model: Shape, values: Mapping[str, Mapping[str, bytes]], may_be_empty: Collection[str]) -> Conversion:
-    entries = list(_entries_of(values))
-    taken = [entry for entry in entries if is_taken(model, entry)]
-    root = _fill(Slot(model, taken, usual_key=next(iter(values))))
+def _convert(
+    model: Shape, values: Mapping[str, Mapping[str, bytes]], may_be_empty: Collection[str], generated: Generated | None
+) -> Conversion:
+    entries = entries_of(values)
+    selection = Selection(model, entries)
+    root = _fill_root(Slot(model, selection.taken, next(iter(values)), Attempt(), generated))
     left_over = root.all_left_over()
-    used_keys = frozenset(entry.key for entry in taken) - {entry.key for entry in left_over if not entry.is_in_json}
+    accepted = selection.accepted
+    used_keys = frozenset(entry.key for entry in accepted) - {entry.key for entry in left_over if not entry.is_in_json}
+    unknown = [entry for entry in entries if entry.key not in used_keys]
     faults = [
         Fault((prefix,), f"no key sets a field of {model.name}, and the prefix is not in may_be_empty", "empty_prefix")
         for layer, prefix in enumerate(values)
-        if prefix not in may_be_empty and not any(entry.layer == layer and entry.key in used_keys for entry in taken)
+        if prefix not in may_be_empty and not any(entry.layer == layer and entry.key in used_keys for entry in accepted)
     ]
     return Conversion(
         settings=root.value,
         fingerprint=root.fingerprint(),
         faults=tuple(dict.fromkeys(faults + root.all_faults())),
         used_keys=used_keys,
-        unknown_keys=frozenset(entry.key for entry in entries) - used_keys,
+        unknown_keys=frozenset(entry.key for entry in unknown),
         partly_unknown_keys=frozenset(entry.key for entry in left_over if entry.is_in_json),
+        hints=tuple(dict.fromkeys([*hints_for_keys(model, unknown, selection.places), *hints_for_json(root)])),
     )
 
 
-def _entries_of(values: Mapping[str, Mapping[str, bytes]]) -> Iterator[Entry]:
-    for layer, (prefix, by_key) in enumerate(values.items()):
-        for key, value in sorted(by_key.items()):
-            only_marks_folder = key.endswith("/") and not value
-            if not only_marks_folder:
-                name = key.removeprefix(prefix).removeprefix("/")
-                yield Entry(key=key, layer=layer, rest=name, value=value.decode("utf-8", "surrogateescape"))
+def _fill_root(empty: Slot) -> Slot:
+    """Return a filled copy of the model's slot. This may take several attempts."""
+
+    def fill(converted: Set[SlotPath], *, keeps_checked_defaults: bool = True) -> Slot:
+        attempt = Attempt(converted=converted, keeps_checked_defaults=keeps_checked_defaults)
+        return _fill(evolve(empty, attempt=attempt))
+
+    root = validators.fill_with_fewest_conversions(fill)
+    if root.all_faults() and root.attempt.has_kept_checked_default:
+        # As an argument, a default may have failed a check that pydantic would not have made.
+        return validators.fill_with_fewest_conversions(partial(fill, keeps_checked_defaults=False))
+    return root
 
 
 def _fill(slot: Slot) -> Slot:
@@ -97,18 +113,26 @@ def _fill(slot: Slot) -> Slot:
     if slot.entries and _means_none(shape, slot.entries[-1]):
         slot.source = ("none",)
         return slot
-    if shape.form is Form.UNION:
+    slot.is_for_validator |= shape.parses_text
+    has_reader = slot.is_for_validator or slot.is_for_model_validator
+    if slot.entries and (member := _named_member(shape, slot.entries[-1])) is not None:
+        slot.value = slot.source = member
+    elif validators.stays_unconverted(slot):
+        slot.value = validators.unconverted_value(slot)
+        slot.source = ("unconverted", repr(slot.value))
+        slot.attempt.unconverted[slot.field_path] = None
+    elif shape.form is Form.UNION:
         slot = _fill_union(slot)
     elif shape.can_be_folder and all(_is_folder(shape, entry) for entry in slot.entries):
         fill_folder = _fill_model if shape.form is Form.MODEL else _fill_dict
         fill_folder(slot)
     else:
         _fill_from_value(slot, slot.entries[-1])
-    if shape.parses_text and [fault.code for fault in slot.faults] == ["invalid"]:
-        slot.faults.clear()
+    if has_reader and [fault.code for fault in slot.faults] in (["invalid"], ["empty"]):
+        slot.suspended_fault = slot.faults.pop()  # A validator may understand the text, such as "a,b".
         slot.value = slot.source = untyped(slot.entries[-1].value)
     for check in shape.checks:
-        slot.build(check, slot.value)
+        build(slot, check, slot.value)
     return slot
 
 
@@ -154,15 +178,20 @@ def _parts_of(slot: Slot) -> Iterator[Entry]:
 def _means_none(shape: Shape, entry: Entry) -> bool:
     if entry.rest is not None or not shape.allows_none:
         return False
-    if entry.is_in_json and _takes_any_text(shape):  # Unlike a key, JSON can tell "" from null.
+    if entry.options is not None and not entry.is_in_json and entry.value == entry.options.none_text:
+        return True
+    if entry.is_in_json and shape.takes_any_text:  # Unlike a key, JSON can tell "" from null.
         return entry.value is None
     return entry.value in ("", None) or (shape.form is Form.UNION and entry.parsed() is None)
 
 
-def _takes_any_text(shape: Shape) -> bool:
-    if shape.form is Form.UNION:
-        return any(map(_takes_any_text, shape.members))
-    return shape.form is Form.ANY or shape.kind is str
+def _named_member(shape: Shape, entry: Entry) -> Enum | None:
+    """Return the member of an enum that the entry names, if ``env_parse_enums`` is set."""
+    if entry.rest is not None or entry.options is None or not entry.options.parses_enums:
+        return None
+    if isinstance(shape.kind, type) and issubclass(shape.kind, Enum) and isinstance(entry.value, str):
+        return shape.kind.__members__.get(entry.value)
+    return None
 
 
 def _fill_from_value(slot: Slot, entry: Entry) -> None:
@@ -190,7 +219,7 @@ def _fill_from_value(slot: Slot, entry: Entry) -> None:
 
 def _refuse_value(slot: Slot) -> None:
     entry = slot.entries[-1]
-    expected = f"expected {slot.shape.name}"
+    expected = f"expected {slot.shape.description}"
     if entry.rest is not None:
         slot.refuse(f"{expected}, not a folder", "folder")
     elif entry.value in ("", None):
@@ -212,16 +241,16 @@ def _fill_union(slot: Slot) -> Slot:
     """Try each member of a union, and return the slot of the one that fits best."""
     entry = slot.entries[-1]
     if _is_folder(slot.shape, entry) and slot.shape.can_be_folder:
-        tries = [_fill(evolve(slot, shape=member)) for member in slot.shape.members if member.can_be_folder]
+        tries = [_fill(slot.for_member(member)) for member in slot.shape.members if member.can_be_folder]
         best = min(tries, key=_misfit)
         has_tag = any(shape.is_tag for _field, shape in best.shape.fields)
         if isinstance(best.value, dict) and hasattr(best.shape.kind, "model_validate") and not has_tag:
             # If pydantic got the dict, it might choose another member, and drop some keys.
-            best.build(best.shape.kind.model_validate, best.value, strict=False)
+            build(best, best.shape.kind.model_validate, best.value, strict=False)
         return best
     json_value = untyped(entry.parsed())
     for member in sorted(slot.shape.members, key=lambda member: _distance(member, json_value)):
-        tried = _fill(evolve(slot, shape=member))
+        tried = _fill(slot.for_member(member))
         if not tried.all_faults():
             return tried
     _refuse_value(slot)
@@ -234,8 +263,8 @@ def _misfit(tried: Slot) -> tuple[int, ...]:
     Faults come later, or a typo would silently choose a model that ignores the mistyped key.
     """
     wrong_tags = sum(bool(slot.faults) for slot in tried.inner.values() if slot.entries and slot.shape.is_tag)
-    unset = {slot.label for slot in tried.inner.values() if not slot.entries}
-    missing = sum(each.is_required and _label(tried, each) in unset for each, _shape in tried.shape.fields)
+    unset = {name for name, slot in tried.inner.items() if not slot.entries}
+    missing = sum(each.is_required and each.name in unset for each, _shape in tried.shape.fields)
     is_default = type(tried.default) is tried.shape.kind
     return wrong_tags, len(tried.all_left_over()), not is_default, missing, len(tried.all_faults())
 
@@ -261,30 +290,35 @@ def _fill_list(slot: Slot, items: Sequence[Entry]) -> None:
         slot.refuse(f"expected {shape.name}, with {len(item_shapes)} items", "length")
         return
     for position, (item_shape, item) in enumerate(zip(item_shapes, items, strict=True)):
-        slot.inner[position] = _fill(Slot(item_shape, [item], item.key))
+        inner = slot.for_item(position, item_shape, [item], item.key)
+        inner.generated = None
+        slot.inner[position] = _fill(inner)
     values = [inner.value for inner in slot.inner.values()]
     slot.source = list
-    if shape.is_left_to_pydantic and not all(isinstance(value, Hashable) for value in values):
+    if slot.may_stay_unconverted:
+        slot.value = values
+        slot.attempt.unconverted[slot.field_path] = None
+    elif shape.is_left_to_pydantic and not all(isinstance(value, Hashable) for value in values):
         slot.value = tuple(values) if shape.kind is tuple else values  # Its models are still dicts.
     elif inspect.isabstract(shape.kind):
-        slot.build(set if issubclass(shape.kind, Set) else list, values)
+        build(slot, set if issubclass(shape.kind, Set) else list, values)
     elif shape.form is Form.TUPLE and shape.kind is not tuple:  # a NamedTuple
-        slot.build(shape.kind, *values)
+        build(slot, shape.kind, *values)
     else:
-        slot.build(shape.kind, values)
+        build(slot, shape.kind, values)
 
 
 def _fill_dict(slot: Slot) -> None:
-    shape = ANY_DICT if slot.shape.form is Form.ANY else slot.shape
+    shape = slot.shape.as_dict
     name_shape, item_shape = shape.members
     for entry in _parts_of(slot):
         text, item = match_item(shape, entry)
-        name = _fill(Slot(name_shape, [entry.part(text)], entry.key))
+        name = _fill(slot.for_item(text, name_shape, [entry.part(text)], entry.key))
         if name.all_faults():
-            slot.refuse(f"expected {name_shape.name} as a name in {shape.name}", "invalid_name", [entry])
+            slot.refuse(f"expected {name_shape.description} as a name in {shape.name}", "invalid_name", [entry])
             continue
         usual_key = entry.key if entry.is_in_json else slot.key_of(text)
-        slot.inner.setdefault(name.value, Slot(item_shape, [], usual_key)).entries.append(item)
+        slot.inner.setdefault(name.value, slot.for_item(name.value, item_shape, [], usual_key)).entries.append(item)
     slot.inner = {name: _fill(inner) for name, inner in slot.inner.items()}
     values = {name: inner.value for name, inner in slot.inner.items()}
     slot.source = dict
@@ -293,7 +327,7 @@ def _fill_dict(slot: Slot) -> None:
     elif shape.kind is defaultdict:
         slot.value = defaultdict(getattr(slot.default, "default_factory", None), values)
     else:
-        slot.build(shape.kind, values)
+        build(slot, shape.kind, values)
 
 
 def _fill_model(slot: Slot) -> None:
@@ -308,13 +342,15 @@ def _fill_model(slot: Slot) -> None:
     environment = [*outer_environment, *defaults.environment_of(model)]
     arguments: dict[str, Any] = {}
     for each, shape in model.fields:
-        inner = Slot(shape, entries_by_field[each.name], slot.key_of(each.name), label=_label(slot, each))
+        inner = slot.for_field(each, shape, entries_by_field[each.name])
+        inner.environment = defaults.environment_of_field(environment, each)
         if inner.entries:
-            inner.environment = defaults.environment_of_field(environment, each)
-            inner.default = inherited[each.name] if each.name in inherited else defaults.default_of(each, shape)
+            inner.default = inherited[each.name] if each.name in inherited else _default_of(inner, each)
             inner.shape = narrowed_to_default(shape, inner.default)
             inner = _fill(inner)
             set_argument(arguments, each.argument, inner.value)
+        elif each.name not in inherited and (kept := _kept_default(slot, inner, each)) is not None:
+            set_argument(arguments, each.argument, kept)
         elif each.name in left_to_class or defaults.environment_of_field(outer_environment, each):
             pass  # The model or an enclosing BaseSettings fills this field.
         elif each.name in converted_again:
@@ -325,24 +361,76 @@ def _fill_model(slot: Slot) -> None:
             inner.refuse(f"expected {shape.name}, because the default {model.name} cannot be computed", "missing")
         elif each.is_required and not model.is_left_to_pydantic:  # pydantic may find it elsewhere.
             inner.refuse_as_missing()
-        slot.inner["/".join(each.argument)] = inner
-    slot.source = model.kind
-    if model.is_left_to_pydantic:
+        slot.inner[each.name] = inner
+    _build_model(slot, arguments)
+
+
+def _build_model(slot: Slot, arguments: dict[str, Any]) -> None:
+    slot.source = slot.shape.kind
+    if slot.shape.is_left_to_pydantic:
         slot.value = arguments
     else:
-        slot.build(model.kind, **arguments)
+        build(slot, slot.shape.kind, **arguments)
 
 
 def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
     """Return the entries of each field of a model, and record the others as left over."""
-    entries_by_field = defaultdict(list)
+    all_matches = []
+    preferred: dict[tuple[str, int], int] = {}
     for entry in _parts_of(slot):
-        if found := match_field(slot.shape, entry):
-            entries_by_field[found.field.name].append(found.entry)
-        else:
+        matches = match_fields(slot.shape, entry)
+        all_matches.append(matches)
+        if not matches:
             slot.left_over.append(entry)
+        for found in matches:
+            place = (found.field.name, entry.layer)
+            preferred[place] = min(found.preference, preferred.get(place, found.preference))
+    entries_by_field = defaultdict(list)
+    for matches in all_matches:
+        for found in matches:
+            # An alias that several fields share is a fallback, and no duplicate of an earlier alias.
+            if len(matches) == 1 or found.preference == preferred[found.field.name, found.entry.layer]:
+                entries_by_field[found.field.name].append(found.entry)
     return entries_by_field
 
 
-def _label(model: Slot, each: ModelField) -> str:
-    return f"{model.shape.name}.{each.name}"
+# Random defaults
+
+
+def _default_of(slot: Slot, each: ModelField) -> Any:
+    """Return the default of a field, of which keys may set a part."""
+    kept = _generated_default(slot, each) if slot.shape.can_be_folder else None
+    return defaults.default_of(each, slot.shape) if kept is None else kept
+
+
+def _generated_default(slot: Slot, each: ModelField) -> Any:
+    return None if slot.generated is None else slot.generated.default_at(slot.path, each, slot.shape)
+
+
+def _kept_default(model: Slot, slot: Slot, each: ModelField) -> Any:
+    """Return the argument that keeps the random default of a field that no key sets, or else None."""
+    is_made_by_class = slot.shape.form is Form.MODEL and (each.default_factory is slot.shape.kind or slot.environment)
+    kept = _with_kept_defaults(slot) if is_made_by_class else _kept_value(model, slot, each)
+    if kept is not None and each.is_checked and not each.is_default_treated_as_argument:
+        slot.attempt.has_kept_checked_default = True
+        return kept if slot.attempt.keeps_checked_defaults else None
+    return kept
+
+
+def _kept_value(model: Slot, slot: Slot, each: ModelField) -> Any:
+    kept = _generated_default(slot, each)
+    if kept is None or defaults.is_set_by([*model.environment, *defaults.sources_of(model.shape)], each):
+        return None  # An argument would override the variable.
+    if isinstance(model.default, model.shape.kind) and not each.is_checked:
+        return getattr(model.default, each.name)  # The program had this value before a key set a part.
+    return kept
+
+
+def _with_kept_defaults(slot: Slot) -> Any:
+    """Return a model that no key sets, if it has a random default at some depth, or else None."""
+    # BaseSettings merges its variables only into a dict.
+    can_merge = all(slot.shape.is_left_to_pydantic and isinstance(part, dict) for part in slot.environment)
+    if slot.generated is None or not can_merge:
+        return None
+    is_random = any(slot.generated.is_random(nested.field, nested.shape) for nested in nested_fields(slot.shape))
+    return _fill(slot).value if is_random else None

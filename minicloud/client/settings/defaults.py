@@ -14,9 +14,9 @@ from typing import Any
 
 from typing_extensions import is_typeddict
 
+from minicloud.client.settings.faults import REFUSALS
 from minicloud.client.settings.fields import ModelField, set_argument
 from minicloud.client.settings.shapes import Shape
-from minicloud.client.settings.slots import REFUSALS
 
 UNKNOWN_DEFAULT = object()
 """Stands for a default model that we cannot compute, because its factory needs the other fields.
@@ -97,30 +97,33 @@ def _build(model: Shape, values: Mapping[str, Any]) -> Any:
 # BaseSettings
 
 
-def environment_of(shape: Shape) -> list[Any]:
+def sources_of(shape: Shape) -> list[Any]:
     """Return what a BaseSettings finds by itself, with one dict for each of its sources.
 
     Its arguments override these sources. So we must not pass a default for a field that they set.
     """
-    if not any(inner.can_be_folder for _each, inner in shape.fields):
-        return []  # There is no inner model, and a source may be slow.
     try:
-        _arguments, sources = _sources_of(shape.kind)
+        _arguments, sources = _chosen_sources(shape.kind)
         return [source() for source in sources]
     except REFUSALS:  # The model's constructor meets the same error.
         return []
 
 
+def environment_of(shape: Shape) -> list[Any]:
+    """Return ``sources_of`` a model, if they matter for an inner model. A source may be slow."""
+    return sources_of(shape) if any(inner.can_be_folder for _each, inner in shape.fields) else []
+
+
 def ignores_arguments(shape: Shape) -> bool:
     """Return whether this is a BaseSettings that would drop our values, and read only other sources."""
     try:
-        arguments, sources = _sources_of(shape.kind)
+        arguments, sources = _chosen_sources(shape.kind)
     except REFUSALS:  # The model's constructor meets the same error.
         return False
     return arguments is not None and arguments not in sources
 
 
-def _sources_of(model: Any) -> tuple[Any, Sequence[Any]]:
+def _chosen_sources(model: Any) -> tuple[Any, Sequence[Any]]:
     """Return the source for a BaseSettings' arguments, and the sources that the model has chosen."""
     library = sys.modules.get("pydantic_settings")
     if library is None or not issubclass(model, library.BaseSettings):
@@ -139,3 +142,9 @@ def environment_of_field(environment: Sequence[Any], each: ModelField) -> list[A
     """Return the parts of a model's environment that set one of its fields."""
     names = each.aliases or (each.name,)
     return [source[name] for source in environment if isinstance(source, dict) for name in names if name in source]
+
+
+def is_set_by(environment: Sequence[Any], each: ModelField) -> bool:
+    """Return whether a model's environment has anything under one of a field's names."""
+    names = [declared.name for declared in each.declared_names]
+    return any(name in source for source in environment if isinstance(source, dict) for name in names)

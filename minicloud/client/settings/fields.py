@@ -15,6 +15,16 @@ from attrs import evolve, field, frozen
 from typing_extensions import is_typeddict
 
 
+@frozen
+class DeclaredName:
+    """A name under which a field's own library looks for its value."""
+
+    name: str
+    is_alias: bool = False
+    steps: tuple[str | int, ...] = ()
+    """The rest of an ``AliasPath``."""
+
+
 @frozen(kw_only=True)
 class ModelField:
     """One field of a model."""
@@ -32,8 +42,18 @@ class ModelField:
     default_factory: Callable[[], Any] | None = None
     parses_text: bool = False
     """Whether a pydantic validator sees the value before its type is checked."""
+    is_default_treated_as_argument: bool = True
+    """False if pydantic validates an argument for this field, but not its default."""
+    is_checked: bool = False
+    """Whether pydantic has validators or constraints for this field."""
+    declared_names: tuple[DeclaredName, ...] = field()
+    """In the order of pydantic's preference."""
     folded_names: tuple[str, ...] = field(init=False)
     """A key for this field begins with one of these names, if it is ``folded``, too."""
+
+    @declared_names.default
+    def _declare_own_name(self) -> tuple[DeclaredName, ...]:
+        return (DeclaredName(self.name),)
 
     @folded_names.default
     def _fold_names(self) -> tuple[str, ...]:
@@ -56,6 +76,18 @@ def set_argument(arguments: dict[str, Any], path: Sequence[str], value: Any) -> 
 def is_pydantic(kind: object) -> bool:
     """Return whether a type is a model or a dataclass of pydantic 2."""
     return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
+
+
+def model_validators_of(model: Any) -> dict[str, str]:
+    """Return the names of a pydantic model's validators for the whole model, each with its mode."""
+    if not is_pydantic(model):
+        return {}
+    decorators = model.__pydantic_decorators__
+    # A ``root_validator`` takes a dict, whichever its mode is.
+    older = {
+        name: "before" if each.info.mode == "before" else "root" for name, each in decorators.root_validators.items()
+    }
+    return {name: each.info.mode for name, each in decorators.model_validators.items()} | older
 
 
 def is_built_by_pydantic(model: type) -> bool:
@@ -166,17 +198,22 @@ def _pydantic_fields(model: Any) -> Iterator[ModelField]:
     else:
         infos = model.__pydantic_fields__
         config = getattr(model, "__pydantic_config__", {})
-    validators = [each.info for each in model.__pydantic_decorators__.field_validators.values()]
-    parsed_names = {name for each in validators if each.mode != "after" for name in each.fields}
+    decorators = model.__pydantic_decorators__
+    validators = [each.info for each in (*decorators.field_validators.values(), *decorators.validators.values())]
     for name, info in infos.items():
-        parses_text = name in parsed_names or "*" in parsed_names
-        yield evolve(_pydantic_field(model, name, info, config), parses_text=parses_text)
+        modes = {each.mode for each in validators if name in each.fields or "*" in each.fields}
+        yield evolve(
+            _pydantic_field(model, name, info, config),
+            parses_text=bool(modes - {"after"}),
+            is_checked=bool(modes or info.metadata),
+        )
 
 
 def _pydantic_field(model: type, name: str, info: Any, config: Mapping[str, Any]) -> ModelField:
     paths = _alias_paths(info.validation_alias or info.alias or name)
     if not paths:
         raise TypeError(f"no key can set {model.__name__}.{name}, because its AliasPath has an index")
+    validates_default = config.get("validate_default") if info.validate_default is None else info.validate_default
     return ModelField(
         name=name,
         annotation=Annotated[info.annotation, *info.metadata] if info.metadata else info.annotation,
@@ -186,11 +223,25 @@ def _pydantic_field(model: type, name: str, info: Any, config: Mapping[str, Any]
         is_required=info.is_required(),
         default=info.default,
         default_factory=info.default_factory,
+        is_default_treated_as_argument=bool(validates_default),
+        declared_names=_declared_names(name, info, config),
     )
+
+
+def _declared_names(name: str, info: Any, config: Mapping[str, Any]) -> tuple[DeclaredName, ...]:
+    alias = info.validation_alias or info.alias
+    if not alias or not config.get("validate_by_alias", True):
+        return (DeclaredName(name),)
+    names = [DeclaredName(path[0], is_alias=True, steps=path[1:]) for path in _all_alias_paths(alias)]
+    if config.get("populate_by_name") or config.get("validate_by_name"):
+        names.append(DeclaredName(name))
+    return tuple(names)
 
 
 def _alias_paths(alias: Any) -> list[tuple[str, ...]]:
     """Return the paths of a name, an ``AliasPath`` or ``AliasChoices``, unless they have an index."""
-    choices = getattr(alias, "choices", [alias])
-    paths = [tuple(getattr(choice, "path", [choice])) for choice in choices]
-    return [path for path in paths if all(isinstance(part, str) for part in path)]
+    return [path for path in _all_alias_paths(alias) if all(isinstance(part, str) for part in path)]
+
+
+def _all_alias_paths(alias: Any) -> list[tuple[Any, ...]]:
+    return [tuple(getattr(choice, "path", [choice])) for choice in getattr(alias, "choices", [alias])]

@@ -6,18 +6,20 @@ field ``db`` takes ``DB__``, and the field ``port`` of the inner model takes the
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from attrs import evolve, field, frozen
 
 from minicloud.client.settings.fields import ModelField, folded
+from minicloud.client.settings.options import SettingsOptions
 from minicloud.client.settings.scalars import parse_json
 from minicloud.client.settings.shapes import Form, Shape
 
 _SEPARATORS = ("/", "__")
 
 
-@frozen(kw_only=True)
+@frozen(kw_only=True, eq=False)
 class Entry:
     """A key on its way to a field, or a part of the JSON in that key's value."""
 
@@ -31,6 +33,19 @@ class Entry:
     """If true, ``value`` is parsed already, and ``rest`` is as secret as a value."""
     separator: str = "/"
     """What came before ``rest``."""
+    route: tuple[str, ...] = ()
+    """The fields and items that the entry leads to, if it does not have their usual name."""
+    options: SettingsOptions | None = None
+    """Those of the BaseSettings that would read this key as a variable."""
+
+    @property
+    def name(self) -> str:
+        """``rest``, or empty once the entry has reached its field."""
+        return self.rest or ""
+
+    def routed_to(self, route: tuple[str, ...]) -> Entry:
+        """Return an entry that leads to these fields and items, whatever its name is."""
+        return evolve(self, route=route, rest=self.rest if route else None)
 
     def parsed(self) -> Any:
         """Return the value as parsed JSON, or else as text."""
@@ -48,6 +63,21 @@ class FieldMatch:
     field: ModelField
     shape: Shape
     entry: Entry
+    name: str = ""
+    """The field's name or alias by which the entry has matched."""
+    has_env_prefix: bool = False
+    is_declared: bool = False
+    """Whether this is the name of a variable that the field's BaseSettings reads."""
+
+    @property
+    def whole_name(self) -> str:
+        """The name, with ``env_prefix`` if the entry has that."""
+        return self.field.env_prefix + self.name if self.has_env_prefix else self.name
+
+    @property
+    def preference(self) -> int:
+        """The position of the name among the field's aliases. pydantic takes the first that is set."""
+        return (*self.field.aliases, self.name).index(self.name)
 
 
 def is_taken(shape: Shape, entry: Entry) -> bool:
@@ -55,7 +85,7 @@ def is_taken(shape: Shape, entry: Entry) -> bool:
     if entry.rest is None:
         return True
     if shape.form is Form.MODEL:
-        return match_field(shape, entry) is not None
+        return bool(match_fields(shape, entry))
     if shape.form is Form.DICT:
         _name, inner = match_item(shape, entry)
         return is_taken(shape.members[1], inner)
@@ -64,28 +94,62 @@ def is_taken(shape: Shape, entry: Entry) -> bool:
     return True
 
 
-def match_field(model: Shape, entry: Entry) -> FieldMatch | None:
-    """Return the field of a model that takes the entry, if there is one.
+def match_fields(model: Shape, entry: Entry) -> list[FieldMatch]:
+    """Return the field of a model that takes the entry, or all that share this name as an alias.
 
-    If several fields fit, the longest name wins, then an alias, and then the exact spelling.
+    If several fields fit, a BaseSettings' own variable wins, then the longest name, then an alias,
+    and then the exact spelling.
     """
-    rest = entry.rest or ""
-    folded_rest = folded(rest)
-    candidates = [(each, shape) for each, shape in model.fields if folded_rest.startswith(each.folded_names)]
-    by_rank = {}
-    for each, shape in candidates:
+    by_field: dict[str, FieldMatch] = {}
+    for found in match_names(model, entry):
+        if found.field.name not in by_field and is_taken(found.shape, found.entry):
+            by_field[found.field.name] = found
+    matches = list(by_field.values())
+    if len(matches) < 2:
+        return matches
+    best = max(reversed(matches), key=lambda found: _rank(found, entry))
+    return [found for found in matches if found is best or _share_name(model, found, best)]
+
+
+def match_names(model: Shape, entry: Entry) -> Iterator[FieldMatch]:
+    """Yield the fields with whose names the entry begins, even if they do not take the rest."""
+    if entry.route:
+        inner = entry.routed_to(entry.route[1:])
+        yield from (FieldMatch(each, shape, inner) for each, shape in model.fields if each.name == entry.route[0])
+        return
+    folded_rest = folded(entry.name)
+    for each, shape in [(each, shape) for each, shape in model.fields if folded_rest.startswith(each.folded_names)]:
         for name in dict.fromkeys((*each.aliases, each.name)):
-            inner = _after(name, entry) or _after(each.env_prefix + name, entry)
-            if inner is not None and is_taken(shape, inner):
-                rank = (len(name), name in each.aliases, rest.startswith(name))
-                by_rank[rank] = FieldMatch(each, shape, inner)
-                break
-    return by_rank[max(by_rank)] if by_rank else None
+            for prefix in dict.fromkeys(("", each.env_prefix)):
+                if after := _after(prefix + name, entry):
+                    is_declared = _is_declared(model, each, prefix + name)
+                    yield FieldMatch(each, shape, after, name, has_env_prefix=bool(prefix), is_declared=is_declared)
+
+
+def _is_declared(model: Shape, each: ModelField, name: str) -> bool:
+    options = model.options
+    return options is not None and any(
+        folded(name.partition("/")[0]) == folded(options.prefix_for(is_alias=declared.is_alias) + declared.name)
+        for declared in each.declared_names
+    )
+
+
+def _rank(found: FieldMatch, entry: Entry) -> tuple[int, ...]:
+    is_variable = found.is_declared and entry.name.isupper()
+    return is_variable, len(found.name), found.name in found.field.aliases, entry.name.startswith(found.name)
+
+
+def _share_name(model: Shape, one: FieldMatch, other: FieldMatch) -> bool:
+    """Return whether the model's own library would give both fields the value under this name."""
+    ignores_case = model.options is not None and not model.options.is_case_sensitive
+    if ignores_case and one.is_declared and other.is_declared:
+        return one.whole_name.lower() == other.whole_name.lower()
+    return one.whole_name == other.whole_name and all(each.name in each.field.aliases for each in (one, other))
 
 
 def _after(name: str, entry: Entry) -> Entry | None:
     """Return the entry without a leading name. Return None if it does not begin with that name."""
-    rest = entry.rest or ""
+    rest = entry.name
     if folded(rest[: len(name)]) != folded(name):
         return None
     tail = rest[len(name) :]
@@ -103,7 +167,9 @@ def match_item(mapping: Shape, entry: Entry) -> tuple[str, Entry]:
     These names are data, so we split as little as we can. In a ``dict[str, int]``, the key
     ``limits/text/html`` sets the item ``text/html``.
     """
-    rest = entry.rest or ""
+    if entry.route:
+        return entry.route[0], entry.routed_to(entry.route[1:])
+    rest = entry.name
     item = mapping.members[1]
     if item.can_be_folder and not entry.is_in_json:
         splits_at_underscores = entry.separator == "__" or item.form in (Form.DICT, Form.MODEL)

@@ -110,6 +110,12 @@ def _read_class(shape: Shape, text: str) -> Any:
     return kind(text)
 
 
+def is_text_type(kind: object) -> bool:
+    """Return whether this is text, bytes, a secret or a path, for which 123 is no number."""
+    names = ("str", "bytes", "bytearray", "SecretStr", "SecretBytes", "PurePath")
+    return isinstance(kind, type) and any(_is_named(kind, name) for name in names)
+
+
 def _is_named(kind: type, name: str) -> bool:
     return any(base.__name__ == name for base in kind.__mro__)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, MutableSequence, Sequence, Set
-from enum import Enum, auto
+from enum import Enum, Flag, auto
 from functools import partial
 from types import NoneType, UnionType
 from typing import (
@@ -31,7 +31,16 @@ import msgspec
 from attrs import evolve, field, frozen
 from typing_extensions import ReadOnly
 
-from minicloud.client.settings.fields import ModelField, fields_of, is_built_by_pydantic, is_model, is_pydantic
+from minicloud.client.settings.faults import list_choices
+from minicloud.client.settings.fields import (
+    ModelField,
+    fields_of,
+    is_built_by_pydantic,
+    is_model,
+    is_pydantic,
+    model_validators_of,
+)
+from minicloud.client.settings.options import SettingsOptions, options_of
 
 _PARSING_VALIDATORS = {"BeforeValidator", "PlainValidator", "WrapValidator"}
 
@@ -70,7 +79,11 @@ class Shape:
     the environment.
     """
     parses_text: bool = False
-    """Whether a pydantic validator may understand a text that we cannot read, such as ``a,b``."""
+    """Whether a pydantic validator sees the value before its type is checked."""
+    reads_its_input: bool = False
+    """Whether this is a pydantic model with such a validator for all of its fields together."""
+    options: SettingsOptions | None = None
+    """Set for a BaseSettings."""
     checks: Sequence[Callable[[Any], Any]] = ()
     """Each of these functions takes the value, and returns the final value or raises an error."""
 
@@ -78,6 +91,30 @@ class Shape:
     def choices(self) -> tuple[object, ...]:
         """The values of a ``Literal``. Empty for any other type."""
         return get_args(self.kind)
+
+    @property
+    def description(self) -> str:
+        """The type as a message asks for it: its name, or the choices of a Literal or an enum."""
+        if self.form is Form.UNION:
+            return " | ".join(member.description for member in self.members)
+        if isinstance(self.kind, type) and issubclass(self.kind, Enum) and not issubclass(self.kind, Flag):
+            return f"{self.name}, one of {list_choices(self.kind)}"
+        return f"one of {list_choices(self.choices)}" if self.choices else self.name
+
+    @property
+    def alternatives(self) -> Sequence[Shape]:
+        """The members of a union, or else this type alone."""
+        return [each for member in self.members for each in member.alternatives] if self.form is Form.UNION else [self]
+
+    @property
+    def takes_any_text(self) -> bool:
+        """Whether this is ``str``, ``Any``, or a union with one of them."""
+        return any(each.form is Form.ANY or each.kind is str for each in self.alternatives)
+
+    @property
+    def as_dict(self) -> Shape:
+        """The dict that ``Any`` becomes if keys set parts of it. Any other type stays the same."""
+        return ANY_DICT if self.form is Form.ANY else self
 
     @property
     def is_tag(self) -> bool:
@@ -191,7 +228,9 @@ class _Scope:
         if len(members) == 1:
             return evolve(members[0], allows_none=allows_none)
         name = " | ".join(member.name for member in members)
-        return Shape(Form.UNION, object, name, members=members, allows_none=allows_none)
+        union = Shape(Form.UNION, object, name, members=members, allows_none=allows_none)
+        has_validator = any(member.parses_text and not member.can_be_folder for member in members)
+        return evolve(union, parses_text=has_validator and self.is_in_pydantic and not union.takes_any_text)
 
     def _model(self, model: type, arguments: Sequence[Any]) -> Shape:
         is_left_to_pydantic = is_pydantic(model) or (self.is_in_pydantic and is_built_by_pydantic(model))
@@ -210,7 +249,15 @@ class _Scope:
                 fields.append((each, evolve(shape, parses_text=shape.parses_text or each.parses_text)))
         if getattr(model, "__pydantic_root_model__", False):  # It is written like its only field.
             return next((shape for _root, shape in fields), ANY)
-        return Shape(Form.MODEL, model, model.__name__, fields=fields, is_left_to_pydantic=is_left_to_pydantic)
+        return Shape(
+            Form.MODEL,
+            model,
+            model.__name__,
+            fields=fields,
+            is_left_to_pydantic=is_left_to_pydantic,
+            reads_its_input=any(mode in ("before", "wrap") for mode in model_validators_of(model).values()),
+            options=options_of(model),
+        )
 
     def _other_class(self, kind: type, arguments: Sequence[Any]) -> Shape:
         is_collection = issubclass(kind, Mapping | MutableSequence | Set | tuple) and kind is not bytearray

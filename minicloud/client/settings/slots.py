@@ -2,20 +2,32 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from types import SimpleNamespace
+from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import Any
 
-import attrs
-from attrs import define, field
+from attrs import define, evolve, field
 
 from minicloud.client.settings.faults import Fault
+from minicloud.client.settings.fields import ModelField
+from minicloud.client.settings.generated import Generated
 from minicloud.client.settings.matching import Entry
-from minicloud.client.settings.shapes import Form, Shape
+from minicloud.client.settings.shapes import Shape
 
-REFUSALS = (Exception, SystemExit)
-"""What a program's validator may raise. Some call ``sys.exit``, as they expect to run at the start."""
+SlotPath = tuple[object, ...]
+"""Tells a slot from all others, in every conversion for the same model."""
+
+
+@define(kw_only=True, eq=False)
+class Attempt:
+    """What all slots share in one attempt to build the model."""
+
+    converted: Set[SlotPath] = frozenset()
+    """The fields whose validators could not use an unconverted value in an earlier attempt."""
+    unconverted: dict[SlotPath, None] = field(factory=dict, init=False)
+    """The fields whose validators have got an unconverted value in this attempt, in their order."""
+    keeps_checked_defaults: bool = True
+    """Whether to keep a random default even if that subjects it to checks that it usually skips."""
+    has_kept_checked_default: bool = field(default=False, init=False)
 
 
 @define(eq=False, repr=False)
@@ -27,6 +39,17 @@ class Slot:
     """The entries that set the value or its parts, in the order of their layers."""
     usual_key: str
     """The key that a message names if there is no entry."""
+    attempt: Attempt
+    generated: Generated | None = None
+    """None inside a list, whose items have no identity."""
+    path: SlotPath = ()
+    field_path: SlotPath = ()
+    """The path of the innermost field. The items of a field are converted all together, or not."""
+    is_for_validator: bool = False
+    """Whether a field's "before" validator will see the value."""
+    is_for_model_validator: bool = False
+    """Whether the "before" validator of a whole model will see the value."""
+    must_convert: bool = False
     default: Any = None
     """The default value. If it is a model, it provides the fields that no entry sets."""
     environment: Sequence[Any] = ()
@@ -37,10 +60,55 @@ class Slot:
     source: object = field(default=None, init=False)
     """What ``value`` was made from, apart from the inner slots."""
     inner: dict[object, Slot] = field(factory=dict, init=False)
-    """The slots of the fields or items, under the names that pydantic's errors use for them."""
+    """The slots of the fields or items, under their names or positions."""
     faults: list[Fault] = field(factory=list, init=False)
+    suspended_fault: Fault | None = field(default=None, init=False)
+    """Why we cannot read the value. This counts only if no validator can read it, either."""
     left_over: list[Entry] = field(factory=list, init=False)
     """The entries that have turned out to set nothing."""
+
+    @property
+    def may_stay_unconverted(self) -> bool:
+        """Whether a validator wants the value unconverted, and has not failed with that before."""
+        return self.is_for_validator and not self.must_convert
+
+    def for_field(self, each: ModelField, shape: Shape, entries: list[Entry]) -> Slot:
+        """Return a new slot for a field of this model."""
+        path = (*self.path, self.shape.kind, each.name)
+        is_checked_later = self.shape.is_left_to_pydantic  # Any other constructor takes values on trust.
+        return Slot(
+            shape,
+            entries,
+            self.key_of(each.name),
+            self.attempt,
+            generated=self.generated,
+            path=path,
+            field_path=path,
+            is_for_validator=is_checked_later and self.is_for_validator,
+            is_for_model_validator=is_checked_later and (self.is_for_model_validator or self.shape.reads_its_input),
+            must_convert=path in self.attempt.converted,
+            label=f"{self.shape.name}.{each.name}",
+        )
+
+    def for_item(self, name: object, shape: Shape, entries: list[Entry], usual_key: str) -> Slot:
+        """Return a new slot for an item of this list or dict."""
+        path = (*self.path, name)
+        return evolve(
+            self, shape=shape, entries=entries, usual_key=usual_key, path=path, default=None, environment=(), label=""
+        )
+
+    def for_member(self, member: Shape) -> Slot:
+        """Return a new slot that tries a member of this union. It converts, to see if that fits."""
+        return evolve(self, shape=member, is_for_validator=False, is_for_model_validator=False, must_convert=True)
+
+    def of_field(self, each: ModelField) -> Slot:
+        """Return the slot that a field of this model has got."""
+        return self.inner[each.name]
+
+    def at(self, step: object) -> Slot | None:
+        """Return the inner slot that a step in the location of pydantic's error names."""
+        by_alias = (each for each, _shape in self.shape.fields if step in each.argument[-1:])
+        return self.inner.get(next((each.name for each in by_alias), step))
 
     def key_of(self, name: str) -> str:
         """Return the usual key of a field or an item. Inside JSON, that is the key of the JSON."""
@@ -50,63 +118,29 @@ class Slot:
             return self.usual_key
         return f"{self.usual_key.removesuffix('/')}/{name}" if self.usual_key else name
 
+    def all_slots(self) -> Iterator[Slot]:
+        """Yield this slot, and all slots in it."""
+        yield self
+        for slot in self.inner.values():
+            yield from slot.all_slots()
+
     def all_faults(self) -> list[Fault]:
         """Return the faults of this slot, and of all slots in it."""
-        return self.faults + [fault for slot in self.inner.values() for fault in slot.all_faults()]
+        return [fault for slot in self.all_slots() for fault in slot.faults]
 
     def all_left_over(self) -> list[Entry]:
         """Return the left-over entries of this slot, and of all slots in it."""
-        return self.left_over + [entry for slot in self.inner.values() for entry in slot.all_left_over()]
+        return [entry for slot in self.all_slots() for entry in slot.left_over]
 
     def fingerprint(self) -> object:
         """Return an object that is equal for slots whose values were made from the same input."""
         return self.source, [(name, slot.fingerprint()) for name, slot in self.inner.items()]
 
-    def refuse(self, text: str, code: str, culprits: Iterable[Entry] = ()) -> None:
+    def refuse(self, text: str, code: str, culprits: Iterable[Entry] = (), *, is_type_error: bool = False) -> None:
         """Record a fault. Without ``culprits``, any of the slot's entries may be the cause."""
-        keys = tuple(dict.fromkeys(entry.key for entry in culprits or self.entries))
-        self.faults.append(Fault(keys or (self.usual_key,), text, code, is_ambiguous=not culprits))
+        keys = tuple(dict.fromkeys(entry.key for entry in culprits or self.entries)) or (self.usual_key,)
+        self.faults.append(Fault(keys, text, code, is_ambiguous=not culprits, is_type_error=is_type_error))
 
     def refuse_as_missing(self) -> None:
         """Record that a required field has no entry."""
-        self.refuse(f"expected {self.shape.name} for {self.label}, which has no default", "missing")
-
-    def build(self, function: Callable[..., Any], /, *arguments: Any, **options: Any) -> None:
-        """Get the value from a constructor or a check, unless there is a fault already."""
-        if self.all_faults():
-            return
-        try:
-            self.value = function(*arguments, **options)
-        except REFUSALS as error:
-            for slot, code in self._causes_of(error):
-                if code == "missing" and not slot.entries:
-                    slot.refuse_as_missing()
-                else:
-                    slot.refuse(f"a check of this {slot.shape.name} has failed", code)
-
-    def _causes_of(self, error: BaseException) -> list[tuple[Slot, str]]:
-        """Return the slots that an error is about, each with a code."""
-        causes = []
-        pydantic = sys.modules.get("pydantic")
-        if pydantic is not None and isinstance(error, pydantic.ValidationError):
-            for detail in error.errors():
-                slot = self
-                for step in detail["loc"]:  # A step that names a union's member has no slot.
-                    slot = slot.inner.get(step, slot)
-                # Only pydantic's own codes have a URL. A validator can make up any other code.
-                causes.append((slot, detail["type"] if "url" in detail else "refused"))
-        elif self.shape.form is Form.MODEL and attrs.has(self.shape.kind):
-            causes = [(slot, "refused") for slot in self._refused_by_attrs()]
-        return causes or [(self, "refused")]
-
-    def _refused_by_attrs(self) -> Iterator[Slot]:
-        """Run the validators one by one, because their errors do not tell the field."""
-        for each in attrs.fields(self.shape.kind):
-            slot = self.inner.get(each.alias)
-            if slot is not None and slot.entries and each.validator and not each.converter:
-                try:
-                    each.validator(SimpleNamespace(), each, slot.value)
-                except AttributeError:  # This validator needs the other fields.
-                    continue
-                except REFUSALS:
-                    yield slot
+        self.refuse(f"expected {self.shape.description} for {self.label}, which has no default", "missing")

@@ -179,7 +179,7 @@ def test_a_model_may_be_generic_and_may_check_itself() -> None:
 
     assert read(Letters, {"low": 10, "high": 9}) == Letters("10", "9")
     message = refusal(Range[int], {"low": 10, "high": 9})
-    assert message == "'a/high', 'a/low': a check of this Range has failed (refused)"
+    assert message == "'a/high', 'a/low': a check of this Range has failed in __post_init__ (refused)"
 
 
 def test_a_model_may_contain_itself() -> None:

@@ -49,7 +49,7 @@ def test_a_refused_change_keeps_the_last_settings_and_warns_once(network: Networ
 def test_a_check_of_the_whole_model_blames_the_changed_key_and_hides_its_error(program: Program) -> None:
     live = program.start("a/", "b/")
     program.write({"a/port": -1})
-    assert str(live.error) == "'a/port': a check of this Shop has failed (refused)"
+    assert str(live.error) == "'a/port': a check of this Shop has failed in __post_init__ (refused)"
     with pytest.raises(InvalidSettings, match="a/port") as caught:
         program.start("a/", "b/")
     assert not isinstance(caught.value.__context__, ValueError)
