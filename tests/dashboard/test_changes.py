@@ -169,15 +169,47 @@ async def test_a_large_revision_hides_neither_its_keys_nor_older_revisions(brows
     oldest = apply(node, "many/", {"first": "1"})
     large = apply(node, "many/large/", {f"{number:02}": "v" for number in range(70)})
     newest = send(node, "PUT", "/kv/many/first", b"2")["revision"]
-    page = await open_log(browser, node, "many/", newest)
-    await page.click("recent-older")
-    await until_revisions(page, newest, large)
-    await page.click("recent-older")
-    await until_revisions(page, newest, large, oldest)
-    await page.click_on(f"{ENTRIES}[1].lastChild")
+    page = await open_log(browser, node, "many/", newest, large, oldest)
+    links = "#recent-log > :nth-child(2) .key-link"
+    assert len(await texts(page, links)) == 5
+    assert await texts(page, ".more-keys") == ["65 more"]
+
+    await page.click_on(labelled(f"Undo: revision {large}"))
+    await page.until_text("question-text", "This changes 70 keys.")
+    assert len(await texts(page, "#question-changes .change")) == 70
+    await page.click("answer-no")
+
+    await page.evaluate(f"{ENTRIES}[1].lastChild.focus()")
+    await page.press("Enter")
     await page.until(f"{ENTRIES}[1].lastChild.hidden")
-    shown = await texts(page, "#recent-log > :nth-child(2) .key-link")
+    shown = await texts(page, links)
     assert sorted(shown) == [f"many/large/{number:02}" for number in range(70)]
+    assert await page.evaluate("document.activeElement.textContent") == shown[5]
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_log_loads_ten_large_revisions_at_a_time(browser: Browser, node: Node) -> None:
+    # With 50 keys, a revision ends exactly where the node's page does.
+    written = [apply(node, f"ten/{run}/", {str(number): "v" for number in range(50)}) for run in range(12)]
+    revisions = written[::-1]
+    page = await open_log(browser, node, "ten/", *revisions[:10])
+    await page.until_text("recent-hint", "As of")
+    assert await texts(page, ".more-keys") == ["45 more"] * 10
+    await page.click("recent-older")
+    await until_revisions(page, *revisions)
+    await page.until("document.getElementById('recent-older').hidden")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_count_of_further_keys_follows_the_prefix_and_the_clicks(browser: Browser, node: Node) -> None:
+    sizes = {"in": 130, "out": 40}
+    values = {f"{part}/{number}": "v" for part, size in sizes.items() for number in range(size)}
+    revision = apply(node, "counted/", values)
+    page = await open_log(browser, node, "counted/in/", revision)
+    for remaining in (125, 30):
+        await page.click_on(labelled(f"{remaining} more: revision {revision}"))
+    await page.until(f"{ENTRIES}[0].lastChild.hidden")
+    assert len(set(await texts(page, "#recent-log .key-link"))) == 130
 
 
 @pytest_twisted.ensureDeferred
