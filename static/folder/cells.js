@@ -1,6 +1,6 @@
 // The parts of a folder's table that only show a key.
 
-import { element } from "../dom.js";
+import { $, element } from "../dom.js";
 import { showKey, showText } from "../keys/names.js";
 import { keyLink } from "../lists/parts.js";
 import { rowMarks } from "../services/remark-list.js";
@@ -10,6 +10,15 @@ import { markEdges } from "../values/stand-ins.js";
 import { sizeOf, tieOf, whyNoField } from "./entries.js";
 
 /** @import { Item } from "./entries.js" */
+
+/**
+ * Widens the first column, so that these names need no line break. folder.css limits the width.
+ * @param {string[]} names
+ */
+export function fitNames(names) {
+  const longest = Math.max(0, ...names.map((name) => name.length));
+  $("folder-names")?.style.setProperty("--longest-name", String(longest));
+}
 
 /**
  * @param {string} prefix

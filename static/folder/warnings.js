@@ -47,7 +47,7 @@ function nameWarning({ name }, remaining) {
  * Returns the variable of a name, as in minicloud/cli/settings/names.py. Empty if it gives none.
  * @param {string} name
  */
-function variableOf(name) {
+export function variableOf(name) {
   if (name.endsWith("/") || /\P{ASCII}/u.test(name)) return "";
   return name.toUpperCase().replaceAll(/[^A-Z0-9_]/g, "_");
 }

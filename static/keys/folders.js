@@ -1,16 +1,15 @@
-// Deletes the folder that is active in the tree, and offers to undo that.
+// Deletes the folder that the panel shows, and offers to undo that.
 
 import { changeFailure, countKeys, deletePrefix, ErrorResponse, isOutcomeUnknown, isRequestError, listVersions } from "../api.js";
 import { $, onClick, showMessage } from "../dom.js";
-import { mayRemoveFolder } from "../folder/view.js";
-import { clusterHasTokens, mayWrite, onRights, tokenName } from "../rights.js";
+import { shownFolder } from "../folder/view.js";
+import { clusterHasTokens, tokenName } from "../rights.js";
 import { keyCount } from "../text.js";
 import { confirmDeleteFolder, enteredNote } from "./dialogs.js";
 import { risksOfDeleting } from "./folder-risks.js";
 import { readAll } from "./following.js";
 import { readFailure } from "./messages.js";
-import { showKey, spelledOut } from "./names.js";
-import { activeFolder } from "./tree.js";
+import { spelledOut } from "./names.js";
 import { undoRevisions } from "./undo.js";
 
 const deleteButton = /** @type {HTMLElement} */ ($("delete-folder"));
@@ -36,19 +35,11 @@ let isBusy = false;
 export function startFolders() {
   onClick("delete-folder", askAndDelete);
   onClick("undo-folder", undoDelete);
-  onRights(offerFolderDelete);
-}
-
-/** Shows the button if a folder is active, and the token may write all of its keys. */
-export function offerFolderDelete() {
-  const prefix = activeFolder();
-  deleteButton.hidden = prefix === null || !mayWrite(prefix);
-  showKey($("folder-name"), prefix ?? "");
 }
 
 async function askAndDelete() {
-  const prefix = activeFolder();
-  if (isBusy || prefix === null || !(await mayRemoveFolder(prefix))) return;
+  const prefix = shownFolder();
+  if (isBusy || !prefix) return;
   isBusy = true;
   try {
     const risks = await risksOfDeleting(prefix);
@@ -107,7 +98,7 @@ async function deleteFolder(prefix, mayUndo, since) {
   deletedCount += outcome.deleted ?? 0;
   undoButton.hidden = !mayUndo || (undoable.length === 0 && unreported === null);
   // The delete button disappears with its folder.
-  if (document.activeElement === deleteButton) (undoButton.hidden ? $("refresh") : undoButton)?.focus();
+  if (document.activeElement === deleteButton) (undoButton.hidden ? $("folder-message") : undoButton)?.focus();
   readAll();
 }
 
@@ -126,7 +117,7 @@ async function undoDelete() {
   }
   if (revisions.length === 0) return say("none", "Nothing to undo: the history has no delete in this folder so far.");
   if (!(await undoRevisions(revisions, sayUnlessEmpty, deletedCount))) return;
-  if (document.activeElement === undoButton) $("refresh")?.focus();
+  if (document.activeElement === undoButton) $("folder-message")?.focus();
   forgetUndo();
   undoButton.hidden = true;
   readAll();

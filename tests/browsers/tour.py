@@ -54,6 +54,7 @@ def sign_in(window: Window) -> None:
 
 def promote_a_key(node: Node, window: Window) -> None:
     """Copy one of three differences."""
+    window.click("#folder-show")
     window.click("#folder-compare")
     window.fill("#pair-source", "staging/")
     window.fill("#pair-target", "shop/")

@@ -50,6 +50,12 @@ class FolderPage:
             "[...document.querySelectorAll('#folder-rows textarea')].map((one) => one.value)"
         )
 
+    async def jobs(self) -> list[str]:
+        """Return the texts of the folder's visible buttons."""
+        buttons = "[...document.querySelectorAll('#folder-jobs button')]"
+        visible = f"{buttons}.filter((one) => one.checkVisibility({{visibilityProperty: true}}))"
+        return await self.page.evaluate(f"{visible}.map((one) => one.textContent)")
+
     async def press(self, label: str) -> None:
         """Click a button in a row."""
         await self.page.click_on(labelled(label))

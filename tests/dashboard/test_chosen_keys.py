@@ -38,6 +38,7 @@ def node(shared_node: Node) -> Node:
 
 
 async def compare(keys: KeysPage, first: str = "staging/", second: str = "shop/") -> None:
+    await keys.page.click("folder-show")
     await keys.page.click("folder-compare")
     await keys.page.fill("pair-source", first)
     await preview(keys, second, " equal, ")

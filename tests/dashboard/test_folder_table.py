@@ -12,7 +12,7 @@ import pytest_twisted
 
 from tests.dashboard.accessibility import AccessibilityTree
 from tests.dashboard.browser import CTRL, SHIFT, Browser
-from tests.dashboard.folder_page import FolderPage
+from tests.dashboard.folder_page import ROWS, FolderPage
 from tests.dashboard.held_responses import Requests
 from tests.dashboard.keys_page import FOLLOWING
 from tests.dashboard.overflow import overflowing
@@ -241,25 +241,62 @@ async def test_typing_after_change_replaces_only_the_secret(node: Node, browser:
 
 
 @pytest.mark.always
-@pytest.mark.parametrize(("button", "title"), [("folder-rename", "Rename or"), ("delete-folder", "Delete this folder")])
 @pytest_twisted.ensureDeferred
-async def test_removing_the_folder_of_a_draft_asks_first(node: Node, browser: Browser, button: str, title: str) -> None:
+async def test_a_folder_cannot_be_removed_from_under_its_draft(node: Node, browser: Browser) -> None:
     table = await edit_shop(browser, node)
-    keys, page = table.keys, table.page
-    is_open = f"document.querySelector('dialog[open] h2')?.textContent.startsWith('{title}')"
     await table.change("level", "typed")
-    await keys.click_row("staging/")
-    await page.click(button)
-    await page.until(is_open)
+    assert await table.jobs() == []
+    await table.page.click("folder-cancel")
+    await table.keys.answer("yes")
+    await table.page.until_text("folder-rows", "info")
+    assert await table.jobs() == ["Changes", "Copy…", "Rename…", "Compare…", "Delete…", "Edit"]
+
+
+@pytest.mark.parametrize("folder", ["shop/", "shop/a-long-name/of-a-folder/that-needs-its-own-line/"])
+@pytest_twisted.ensureDeferred
+async def test_a_laptop_shows_16_rows_with_whole_names(node: Node, browser: Browser, folder: str) -> None:
+    inside = folder.removeprefix("shop/")
+    merge(node, {f"{inside}features/recommendations/for_new_users_{number:02}": "true" for number in range(25)})
+    table = await open_keys(browser, node)
+    page = table.page
+    await page.resize(1280, 800)
+    await table.follow_link(folder)
+    bottom = "Math.min(innerHeight, document.getElementById('folder-box').getBoundingClientRect().bottom)"
+    whole_rows = f"{ROWS}.filter((row) => row.getBoundingClientRect().bottom <= {bottom}).length"
+    assert await page.evaluate(whole_rows) >= 16
+    name_heights = await page.evaluate(f"{ROWS}.map(({{cells}}) => cells[0].firstChild.offsetHeight)")
+    assert len(set(name_heights)) == 1
+    tops = f"{ROWS}.map((row) => Math.round(row.getBoundingClientRect().top))"
+    before = await page.evaluate(tops)
+    await page.click("folder-edit")
+    assert await page.evaluate(tops) == before
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_buttons_act_on_the_folder_in_the_panel_wherever_the_tree_is(node: Node, browser: Browser) -> None:
+    table = await open_keys(browser, node)
+    keys, page = table.keys, table.page
+    await table.follow_link("shop/")
+    await keys.tree_loaded()
+    await keys.press_on_row("staging/", "ArrowRight")
+    await page.click("folder-rename")
+    assert await page.evaluate("document.getElementById('pair-source').value") == "shop/"
     await page.press("Escape")
-    await keys.click_row("shop/")
-    await keys.click(button, "Discard your changes?", "question-title")
-    await keys.answer("no")
-    assert "typed" in await table.fields()
-    await page.click(button)
+    await keys.click("delete-folder", "shop/", "question-key")
+
+
+@pytest_twisted.ensureDeferred
+async def test_on_a_phone_a_deleted_folder_offers_its_undo(node: Node, browser: Browser) -> None:
+    table = await open_keys(browser, node)
+    keys, page = table.keys, table.page
+    await page.resize(390, 700)
+    await table.follow_link("shop/")
+    await page.click("delete-folder")
     await keys.answer("yes")
-    await page.until(is_open)
-    await page.until_text("folder-rows", "info")
+    await page.click("undo-folder")
+    await keys.answer("yes")
+    await keys.message("Changes to 4 keys undone", "folder-message")
+    assert values(node) == SHOP
 
 
 @pytest_twisted.ensureDeferred

@@ -192,6 +192,7 @@ async def test_a_token_deletes_only_folders_that_it_may_write_whole(node: Node, 
     keys = await open_view(browser, node, "keys", token)
     await keys.page.until_text("token-state", "db")
     await keys.open_folder("shop/")
+    await keys.wait_for("folder-jobs")
     assert not await keys.is_visible("delete-folder")
     await keys.open_folder("db/")
     await keys.page.click("delete-folder")

@@ -43,7 +43,7 @@ CARDS = [
 """node1 serves the page and leads, so it has no link and no button to become the leader."""
 CLUSTER = [*HEAD, "add", *DETAILS, "changes-box"]
 CLUSTER_WITH_DETAILS = [*HEAD, "add", *CARDS, "changes-box"]
-FOLDER_JOBS = ["folder-copy", "folder-rename", "folder-compare"]
+FOLDER_JOBS = ["folder-changes", "folder-copy", "folder-rename", "folder-compare", "delete-folder", "folder-edit"]
 KEY_JOBS = ["key-copy", "key-rename", "key-compare"]
 TREE = ["new-key", "search", "anywhere", "in-values", "folder-show", "refresh", "k1, v, 1 B"]
 VALUE = ["copy-key", "as-text", "copy-value", "download", "value-text", "edit", "delete", "to-history"]
@@ -99,7 +99,16 @@ async def test_tab_follows_the_reading_order_of_the_cluster_in_both_directions(
 async def test_tab_follows_the_reading_order_of_the_keys(browser: Browser, nodes: FakeNodes) -> None:
     nodes.put("k1")
     keys = await KeysPage.open_key(browser, nodes, "k1")
-    assert await round_trip(keys.page) == [*HEAD, *FOLDER_JOBS, *TREE, *VALUE, *KEY_JOBS]
+    assert await round_trip(keys.page) == [*HEAD, *TREE, *VALUE, *KEY_JOBS]
+
+
+@pytest_twisted.ensureDeferred
+async def test_tab_reaches_the_buttons_of_a_folder_before_its_rows(browser: Browser, nodes: FakeNodes) -> None:
+    nodes.put("shop/host")
+    keys = await KeysPage.open(browser, nodes)
+    await keys.press_on_row("shop/", "Enter")
+    await keys.wait_for("folder-jobs")
+    assert [await tab(keys.page) for _ in FOLDER_JOBS] == FOLDER_JOBS
 
 
 @pytest_twisted.ensureDeferred
@@ -108,7 +117,7 @@ async def test_links_change_the_view_and_move_the_focus(browser: Browser, nodes:
     await tab_to(page, "to-keys")
     await page.press("Enter")
     await page.until("document.getElementById('cluster').hidden && !document.getElementById('keys').hidden")
-    assert await tab(page) == FOLDER_JOBS[0], "Tab continues in the new view"
+    assert await tab(page) == TREE[0], "Tab continues in the new view"
 
 
 @pytest_twisted.ensureDeferred
@@ -121,7 +130,7 @@ async def test_the_skip_link_leads_to_the_content_of_the_current_view(browser: B
     await page.until("document.activeElement.id === 'main'")
     assert await page.evaluate("location.hash") == "#keys/k1"
     assert await page.evaluate("document.getElementById('cluster').hidden")
-    assert await tab(page) == FOLDER_JOBS[0]
+    assert await tab(page) == TREE[0]
 
 
 @pytest_twisted.ensureDeferred

@@ -250,9 +250,12 @@ async def test_a_read_only_token_can_only_compare(node: Node, browser: Browser) 
     keys = await open_keys(browser, node, new_token(node, name="reader", read_only=True))
     await keys.select("shop/host")
     buttons = "[...document.querySelectorAll(':is(.folder-jobs, .key-jobs) button')]"
-    offered = await keys.page.evaluate(f"{buttons}.filter((one) => one.checkVisibility()).map((one) => one.id)")
-    assert offered == ["folder-compare", "key-compare"]
+    offered = f"{buttons}.filter((one) => one.checkVisibility()).map((one) => one.id)"
+    assert await keys.page.evaluate(offered) == ["key-compare"]
     await keys.tree_loaded()
+    await keys.page.click("folder-show")
+    await keys.wait_for("folder-jobs")
+    assert await keys.page.evaluate(offered) == ["folder-changes", "folder-compare"]
     await keys.page.click("folder-compare")
     await preview(keys, "staging", "1 key equal, 1 different, 1 only in shop/, 1 only in staging/.")
     await until_diff(keys.page, "pair-changes", "", MARKUP, "db-1", "db-2", "on", "")
@@ -266,6 +269,8 @@ async def test_a_token_copies_from_a_prefix_that_it_only_reads(node: Node, brows
     await keys.select("staging/host")
     await keys.tree_loaded()
     assert not await keys.is_visible("key-rename")
+    await keys.page.click("folder-show")
+    await keys.wait_for("folder-jobs")
     assert not await keys.is_visible("folder-rename")
     await keys.page.click("folder-copy")
     await preview(keys, "shop/", "Your token may not write “shop/”.")
@@ -281,6 +286,7 @@ async def test_a_token_copies_from_a_prefix_that_it_only_reads(node: Node, brows
 async def test_the_dialog_returns_once_a_token_is_entered(node: Node, browser: Browser) -> None:
     keys = await open_view(browser, node, "keys", token="")
     keys.page.expect_errors("status of 401")
+    await keys.page.click("folder-show")
     await keys.page.click("folder-copy")
     await keys.page.type("staging")
     await keys.page.fill("pair-target", "sandbox")

@@ -84,21 +84,14 @@ async def test_long_names_stay_in_the_card_of_their_service(
 
 @pytest.mark.parametrize("width", [320, 390, 700, 850, 1280])
 @pytest_twisted.ensureDeferred
-async def test_delete_folder_joins_the_other_folder_buttons_without_moving_the_tree(
-    browser: Browser, nodes: FakeNodes, width: int
-) -> None:
+async def test_the_buttons_of_a_folder_fit_into_its_panel(browser: Browser, nodes: FakeNodes, width: int) -> None:
     folder = "long" * 30 + "/"
     nodes.put_all("a", f"{folder}key")
     keys = await KeysPage.open(browser, nodes, width=width)
-
-    async def box(element: str) -> dict[str, float]:
-        return await keys.page.evaluate(f"document.getElementById('{element}').getBoundingClientRect().toJSON()")
-
-    before = await box("keys-layout")
-    await keys.press_on_row("a", "ArrowDown")
-    await keys.wait_for("delete-folder")
-    compare, delete = await box("folder-compare"), await box("delete-folder")
-    assert delete["top"] == compare["top"]
-    assert 0 < delete["left"] - compare["right"] <= 8
-    assert delete["right"] <= width
-    assert await box("keys-layout") == before
+    await keys.open_folder(folder)
+    await keys.page.click("folder-show")
+    await keys.wait_for("folder-jobs")
+    buttons = "[...document.querySelectorAll('#key-panel #folder-jobs button')]"
+    assert await keys.page.evaluate(f"{buttons}.filter((one) => one.checkVisibility()).length") == 6
+    assert await keys.page.evaluate(f"{OVERFLOWING}(document.getElementById('key-panel'))") == []
+    assert await keys.page.evaluate("document.documentElement.scrollWidth") <= width

@@ -1,0 +1,169 @@
+"""Pasting the lines of a .env file into a folder's table. One real node serves all tests."""
+
+from __future__ import annotations
+
+import itertools
+import json
+
+import pytest
+import pytest_twisted
+
+from minicloud.inputs.env_text import assignments
+from tests.dashboard.browser import CTRL, Browser, Page
+from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.folder_page import FolderPage
+from tests.dashboard.pairs_page import apply, open_keys, values_in
+from tests.dashboard.real_node import MARKUP, send
+from tests.support.cluster import Node
+
+pytestmark = pytest.mark.takes_turns
+
+SECRET = "plum-Tree-4711"
+SHOP = {"LEVEL": "info", "POOL": "10", "db/host": "db1", "db/port": "5432", "x.y": "1", "x-y": "2"}
+
+SIMPLE = {
+    "A=1": "1",
+    "A=": "",
+    "export A=1": "1",
+    "  A \t=  two words \t": "two words",
+    "A=' kept '": " kept ",
+    'A = "it\'s" ': "it's",
+    "A=5'6\"": "5'6\"",
+    "A=b=c==": "b=c==",
+    "\ufeffA=grün": "grün",
+}
+NOT_SIMPLE = [
+    "A",
+    "A: 1",
+    "=1",
+    "A B=1",
+    "A=$B",
+    "A='$B'",
+    "A=C:\\t",
+    "A=1 # c",
+    "A=#f00",
+    "A='1",
+    "A='1'2",
+    'A="1\n2"',
+]
+BEGINNINGS = ["A", "export  a.b/c-d", "export", "größe_1", "\xa0A", "A\xa0", "# A", "A\u0301", ""]
+PIECES = ["", "v", " ", "\t", "'", '"', "=", "\\", "$", "#", "\xa0", "\x0c", "\x85", "\u2028", "\n", "\nB="]
+
+
+@pytest.fixture
+def node(shared_node: Node) -> Node:
+    send(shared_node, "DELETE", "/kv?prefix=shop/")
+    apply(shared_node, "shop/", SHOP)
+    return shared_node
+
+
+async def parse_all(page: Page, texts: list[str]) -> list[list[list[object]] | None]:
+    """Return the line, name and value of each text's assignments, or None if the page refuses it."""
+    return await page.evaluate(
+        f"""import('/static/folder/env-lines.js').then(({{parseEnvLines, LineError}}) => {json.dumps(texts)}.map((text) => {{
+            try {{
+                return parseEnvLines(text).map(({{line, name, value}}) => [line, name, value]);
+            }} catch (error) {{
+                if (error instanceof LineError) return null;
+                throw error;
+            }}
+        }}))"""
+    )
+
+
+async def edit_shop(browser: Browser, node: Node) -> FolderPage:
+    table = FolderPage(await open_keys(browser, node))
+    await table.follow_link("shop/")
+    await table.page.click("folder-edit")
+    return table
+
+
+async def paste(page: Page, text: str) -> None:
+    """Put a text on the browser's clipboard, and press Ctrl+V."""
+    await page.evaluate(
+        f"""document.addEventListener("copy", (event) => {{
+            event.clipboardData.setData("text/plain", {json.dumps(text)});
+            event.preventDefault();
+        }}, {{once: true}}), document.execCommand("copy")"""
+    )
+    await page.command("Input.dispatchKeyEvent", type="keyDown", key="v", modifiers=CTRL, commands=["paste"])
+    await page.command("Input.dispatchKeyEvent", type="keyUp", key="v", modifiers=CTRL)
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_whatever_the_page_takes_means_the_same_to_cloudctl(browser: Browser, nodes: FakeNodes) -> None:
+    page = await browser.open(nodes.url())
+    assert await parse_all(page, list(SIMPLE)) == [[[1, "A", value]] for value in SIMPLE.values()]
+    assert await parse_all(page, NOT_SIMPLE) == [None] * len(NOT_SIMPLE)
+    texts = [f"{name}={''.join(value)}" for name in BEGINNINGS for value in itertools.product(PIECES, repeat=2)]
+    texts += [f"A={''.join(value)}" for value in itertools.product(PIECES, repeat=3)]
+    texts += SIMPLE
+    results = zip(texts, await parse_all(page, texts), strict=True)
+    taken = {text: parsed for text, parsed in results if parsed is not None}
+    assert len(taken) > 1000
+    for (text, parsed), like_dotenv in itertools.product(taken.items(), (False, True)):
+        expected = [[each.line, each.name, each.value] for each in assignments(text, like_dotenv=like_dotenv)]
+        assert parsed == expected, text
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_pasted_lines_become_rows_and_are_reviewed(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    page = table.page
+    await table.press("Delete LEVEL")
+    await page.click("folder-add")
+    lines = ["# shop", "", "LEVEL=debug", "POOL=10", "DB_HOST=db2", "db__port=1", "BANNER=first", f"BANNER='{MARKUP}'"]
+    await paste(page, "\r\n".join([*lines, f'export PASSWORD="{SECRET}"', ""]))
+    await table.keys.message("Pasted: 2 new, 3 changed, 1 unchanged.", "folder-problem")
+    assert await page.text("folder-changed") == "5 keys changed, not saved yet"
+    assert (await table.fields())[-3:] == ["BANNER", MARKUP, "PASSWORD"]
+    assert SECRET not in await page.evaluate("document.body.textContent")
+    assert values_in(node, "shop/") == SHOP
+    await page.press("Enter")
+    await page.until_text("question-changes", MARKUP)
+    await table.keys.click("answer-yes", "Saved 5 keys", "pair-outcome")
+    changed = {"LEVEL": "debug", "db/host": "db2", "db/port": "1", "BANNER": MARKUP, "PASSWORD": SECRET}
+    assert values_in(node, "shop/") == SHOP | changed
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_one_bad_line_stops_all_and_only_its_number_is_shown(node: Node, browser: Browser) -> None:
+    send(node, "PUT", "/kv/shop/alive?ttl=1h", b"1")
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    before = await table.fields()
+    for text, reason in {
+        f"LEVEL=debug\n\n{SECRET}": "line 3 is not a one-line NAME=value",
+        f"KEY={SECRET}$": "line 1 is not a one-line NAME=value",
+        f"LEVEL=debug\nalive={SECRET}": "line 2 names a lock or an expiring key",
+        f"LEVEL=debug\nX_Y={SECRET}": "line 2 could mean several rows",
+        f"db/host=a\nDB_HOST={SECRET}": "line 2 means the same row",
+        "".join(f"K{number}=1\n" for number in range(501)): "line 501 exceeds the limit",
+    }.items():
+        await paste(table.page, text)
+        message = await table.keys.message(f"Nothing was pasted: {reason}", "folder-problem")
+        assert "cloudctl apply" in message
+        assert SECRET not in message
+        assert await table.fields() == before
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_name_and_a_value_are_pasted_as_they_are(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    await paste(table.page, "app.env")
+    await table.page.press("Enter")
+    await paste(table.page, "A=1\nB=2")
+    assert (await table.fields())[-2:] == ["app.env", "A=1\nB=2"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_lines_from_the_keyboard_of_a_phone_leave_a_typed_row_alone(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    await table.page.type("typed")
+    await table.page.type("A=1\nB=2")
+    assert (await table.fields())[-6:] == ["typed", "", "A", "1", "B", "2"]
