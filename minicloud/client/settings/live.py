@@ -50,8 +50,8 @@ class _LiveSettings(ABC, Generic[T]):
         may_be_empty: Collection[str],
         cache: FilePath | None,
         service: str | None,
-        refuse_unknown: bool,
-        on_change: Callable[[T], object] | None,
+        refuse_unknown: bool = False,
+        on_change: Callable[[T], object] | None = None,
     ) -> None:
         from minicloud.client.settings.shapes import shape_of_model
 
