@@ -130,10 +130,7 @@ class Keeper:
 
     def expiry_hint(self, key: str) -> str:
         """Return the warning for a key that expires. It is empty if no field would take the key."""
-        try:
-            return "".join(expiring_hints(self._model, self._prefixes, [key]))
-        except RecursionError:  # The key is nested too deeply to set a field.
-            return ""
+        return "".join(expiring_hints(self._model, self._prefixes, [key]))
 
     def _expiry_hints_for(self, state: PrefixState) -> dict[str, str]:
         known = self.status.expiry_hints

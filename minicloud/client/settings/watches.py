@@ -80,6 +80,8 @@ class PrefixWatch:
         was_temporary = event.key in self._keys.temporary_keys
         if self._keys.take(event):
             return True
+        if self._is_listing:  # Its end publishes a state anyway.
+            return False
         is_temporary = event.key in self._keys.temporary_keys
         return is_temporary != was_temporary and bool(self._expiry_hint(event.key))
 

@@ -1,7 +1,8 @@
 """Settings follow a simulated cluster, through its real routes."""
 
 import json
-from dataclasses import dataclass, make_dataclass
+import secrets
+from dataclasses import dataclass, field, make_dataclass
 from pathlib import Path
 
 import pytest
@@ -152,6 +153,28 @@ def test_other_expiring_keys_cost_no_read(program: Program) -> None:
     program.write({"a/workers/1": 1}, ttl="1h")
     program.write({"a/workers/1": None})
     assert (live.error, live.is_stale) == (None, False)
+
+
+def test_a_misspelt_name_is_in_the_log_and_the_record(program: Program, caplog) -> None:
+    program.start(service="shop")
+    program.write({"a/pasword": "hunter2"})
+    program.write({"a/other": 1})
+    (record,) = program.records()
+    hint = record["warning"]
+    assert ("'a/pasword'" in hint, "password" in hint, "a/other" in hint) == (True, True, False)
+    assert (record["state"], record["unknown_keys"]) == ("current", ["a/pasword", "a/other"])
+    assert record["reason"].startswith(hint)
+    assert caplog.messages.count(f"{hint}.") == 1
+    program.write({"a/port": "8o"})
+    assert program.records()[0]["reason"] == f"'a/port': expected int (invalid); note: {hint}"
+
+
+def test_a_random_default_outlasts_a_change(program: Program) -> None:
+    signing_key = field(default_factory=secrets.token_hex)
+    live = program.start(model=make_dataclass("Signed", [("port", int), ("signing_key", str, signing_key)]))
+    first = live.current
+    program.write({"a/port": 2})
+    assert (live.current.port, live.current.signing_key) == (2, first.signing_key)
 
 
 def test_settings_are_stale_during_an_outage_and_then_catch_up(network: Network, program: Program, caplog) -> None:
