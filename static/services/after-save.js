@@ -7,7 +7,7 @@ import { focusInPanel, onPartShown } from "../keys/panel.js";
 import { readAgain } from "../keys/reading.js";
 import { undoRevisions } from "../keys/undo.js";
 import { refreshFor } from "../keys/updates.js";
-import { currentItem } from "../keys/value.js";
+import { currentItem, isCurrentVisible } from "../keys/value.js";
 import { showRemarks, startRowMarks } from "./remark-list.js";
 import { marksOf, remarksOn } from "./remarks.js";
 import { knownRecords, knownServices, onServices, readOftenWhile } from "./view.js";
@@ -22,7 +22,7 @@ import { knownRecords, knownServices, onServices, readOftenWhile } from "./view.
  * @property {string | null} text The text of that message.
  * @property {Remark[]} remarks
  * @property {boolean} [mayUndo]
- * @property {boolean} [isDelete]
+ * @property {boolean} [mayDelete] Whether the write may have deleted the key.
  */
 
 /** For each part of the panel that shows one key, the element that the remarks follow. */
@@ -33,7 +33,11 @@ const PLACES = new Map([
 ]);
 
 /** @type {Remark} */
-const UNREAD = { level: "none", text: "The services cannot be read just now, so their state is unknown.", isPending: true };
+const UNREAD = {
+  level: "none",
+  text: "The services cannot be read just now, so their state is unknown.",
+  isPending: true,
+};
 
 const keyBox = byId("key-services");
 const undoButton = byId("key-undo");
@@ -43,6 +47,8 @@ let keySave = null;
 /** @type {Followed | null} */
 let folderSave = null;
 let part = "";
+/** Set by an undo, whose button disappears, until the panel shows the key again. */
+let needsFocus = false;
 
 export function startAfterSave() {
   startRowMarks();
@@ -53,6 +59,8 @@ export function startAfterSave() {
   onPartShown((/** @type {string} */ name) => {
     part = name;
     showForKey();
+    if (needsFocus) focusInPanel($(part === "no-value" ? "no-value-action" : "edit"));
+    needsFocus = false;
   });
   // The message about the folder's save disappears with the next write.
   onWrite(() => {
@@ -70,11 +78,12 @@ function byId(id) {
 /**
  * Follows a write of the key in the panel. Call it after the panel has reported that write.
  * @param {{key: string, revision: number, expiresAt?: number | null, lease?: unknown, lock?: unknown}} item
- * @param {{mayUndo?: boolean, isDelete?: boolean}} [options]
+ * @param {{mayUndo?: boolean, mayDelete?: boolean}} [options]
  */
-export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUndo = true, isDelete = false } = {}) {
+export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUndo = true, mayDelete = false } = {}) {
   const expires = Boolean(expiresAt || lease || lock);
-  keySave = { ...followed({ keys: [key], revision, expires }, "value-message"), mayUndo: mayUndo && !expires, isDelete };
+  const save = { keys: [key], revision, expires };
+  keySave = { ...followed(save, "value-message"), mayUndo: mayUndo && !expires, mayDelete };
   showForKey();
   readOftenWhile(isWaiting);
 }
@@ -150,9 +159,9 @@ function showForKey() {
  * @param {Followed} each
  * @param {{key: string, revision?: number} | null} item
  */
-function isResultOf({ save, isDelete }, item) {
+function isResultOf({ save, mayDelete }, item) {
   if (item?.key !== save.keys[0]) return false;
-  return item.revision === undefined ? Boolean(isDelete) : item.revision <= save.revision;
+  return item.revision === undefined ? Boolean(mayDelete) : item.revision <= save.revision;
 }
 
 async function undoKeySave() {
@@ -163,12 +172,11 @@ async function undoKeySave() {
   const say = (level, text) => {
     if (isOpen() && text !== "") showAtValue(level, text);
   };
-  const savedAt = keySave.save.revision;
-  if (!(await undoRevisions([savedAt], say))) return;
+  const revision = await undoRevisions([keySave.save.revision], say);
+  if (!revision) return;
   refreshFor(key);
-  await readAgain();
-  if (!isOpen() || part === "editor") return;
-  // The focused button has disappeared with the save.
-  focusInPanel($(part === "no-value" ? "no-value-action" : "edit"));
-  if (currentItem().revision > savedAt) followKeySave(currentItem(), { mayUndo: false });
+  if (!isOpen()) return;
+  followKeySave({ key, revision }, { mayUndo: false, mayDelete: true });
+  needsFocus = isCurrentVisible();
+  readAgain();
 }

@@ -35,7 +35,7 @@ export function showRemarks(list, remarks) {
     shownIn.set(list, json);
     list.replaceChildren(...ordered.slice(0, MAX_REMARKS).map(lineOf));
     const more = ordered.length - MAX_REMARKS;
-    if (more > 0) list.append(element("p", "hint", `And ${count(more)} more. “Services” has them all.`));
+    if (more > 0) list.append(element("p", "hint", `And ${count(more)} more. See “Services”.`));
   }
   return ordered[0]?.level ?? "ok";
 }

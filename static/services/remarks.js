@@ -49,9 +49,10 @@ export function marksOf(services, { key, revision = 0 }) {
     const records = recordsSince(service, revision);
     const reason = refusalsIn(records).get(key);
     if (reason !== undefined) marks.push({ level: "bad", text: refusalText(service, "this", reason) });
-    if (!ignores(records, key)) continue;
-    ignoring.push(shortened(service.name));
-    detail ||= hintsFor(records, [key]);
+    if (ignores(records, key)) {
+      ignoring.push(shortened(service.name));
+      detail ||= hintsFor(records, [key]);
+    }
   }
   if (ignoring.length > 0) {
     // Services often share a folder, and each takes only some of its keys.
@@ -101,7 +102,8 @@ export function remarksOn(items, save) {
  * @param {string} key
  */
 function reads({ instances }, key) {
-  return instances.some(({ result, record }) => result !== "empty" && record?.prefixes.some((each) => key.startsWith(each)));
+  const running = instances.filter(({ result }) => result !== "empty");
+  return running.some(({ record }) => record?.prefixes.some((prefix) => key.startsWith(prefix)));
 }
 
 /**
@@ -130,11 +132,12 @@ function refusalsIn(records) {
 }
 
 /**
+ * A program with `refuse_unknown` lists a key twice. It does not ignore that key.
  * @param {InstanceRecord[]} records
  * @param {string} key
  */
 function ignores(records, key) {
-  return records.some((record) => record.unknown_keys.includes(key));
+  return records.some((record) => record.unknown_keys.includes(key) && !record.refused_keys.includes(key));
 }
 
 /**
@@ -164,12 +167,16 @@ function refusalText({ name }, what, reason) {
 function failuresOf(service, save) {
   const refusals = [...refusalsIn(recordsSince(service, save.revision))];
   const own = refusals.filter(([key]) => save.keys.includes(key));
-  if (refusals.length > 0) {
-    const detail = own.length === 0 ? "Your change has to wait until that is corrected." : "";
-    return (own.length > 0 ? own : refusals).map(([key, reason], index, all) => {
-      const what = own.length > 0 && save.folder === undefined ? "this" : nameOf(key, save);
-      return { level: "bad", text: refusalText(service, what, reason), detail: index === all.length - 1 ? detail : "" };
+  if (own.length > 0) {
+    return own.map(([key, reason]) => {
+      const what = save.folder === undefined ? "this" : nameOf(key, save);
+      return { level: "bad", text: refusalText(service, what, reason) };
     });
+  }
+  if (refusals.length > 0) {
+    const others = listOf(refusals.map(([key]) => nameOf(key, save)));
+    const text = refusalText(service, others, refusals.length === 1 ? refusals[0][1] : "");
+    return [{ level: "bad", text, detail: "Your change has to wait until that is corrected." }];
   }
   const failed = service.instances.filter(({ result, state }) => result === "failed" || state === "down");
   if (failed.length === 0) return [];
@@ -197,7 +204,7 @@ function progressOf(service, keys, save) {
   const labels = service.instances
     .filter(({ result, state }) => result === "pending" && state !== "unconfirmed")
     .map(labelOf);
-  const counts = [...new Set(labels)].map((label) => `${count(labels.filter((each) => each === label).length)} ${label}`);
+  const counts = Array.from(Map.groupBy(labels, String), ([label, alike]) => `${count(alike.length)} ${label}`);
   const detail = counts.length > 0 ? `Instances: ${counts.join(", ")}.` : "";
   return { level: "none", text: `Waiting for ${name} ${share}…`, detail, isPending: true };
 }
@@ -212,7 +219,8 @@ function laterPrefixes(service, keys) {
   const later = new Set();
   for (const { prefixes } of recordsSince(service, 0)) {
     for (const key of keys) {
-      const [longest] = prefixes.filter((each) => key.startsWith(each)).sort((one, other) => other.length - one.length);
+      // These prefixes all begin alike, so the longest one sorts last.
+      const longest = prefixes.filter((prefix) => key.startsWith(prefix)).sort().at(-1);
       if (longest === undefined) continue;
       for (const prefix of prefixes.slice(prefixes.lastIndexOf(longest) + 1)) later.add(prefix);
     }

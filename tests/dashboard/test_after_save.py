@@ -114,9 +114,10 @@ async def test_a_refused_value_is_reported_and_undone_by_keyboard(node: Node, br
         await page.press("Enter")
         await keys.answer("yes")
         await until_remarks(page, IS_CURRENT)
-        assert stored(node, "shop/pool")["value"] == await keys.value() == "8"
+        await page.until_text("value-text", "8")
+        assert stored(node, "shop/pool")["value"] == "8"
         assert await page.focused() == "edit"
-        assert await level_of(page, "value-message") == "ok"
+        assert not await keys.is_visible("key-undo")
 
 
 @pytest_twisted.ensureDeferred
@@ -170,11 +171,19 @@ async def test_only_a_check_after_the_save_counts(node: Node, browser: Browser) 
     await until_remarks(page, WAITS)
     confirm()
     await until_remarks(page, IS_CURRENT)
+    assert await level_of(page, "value-message") == "ok"
 
     await keys.delete()
     await until_remarks(page, WAITS)
     confirm()
     await until_remarks(page, IS_CURRENT)
+
+    await page.click("key-undo")
+    await keys.answer("yes")
+    await page.until("document.activeElement.id === 'edit'")
+    await until_remarks(page, WAITS)
+    assert await keys.value() == "9"
+    await keys.delete()
 
     await keys.begin_new("shop/pool", "10")
     assert await page.text("key-remarks") == ""
@@ -218,6 +227,7 @@ EXAMPLES = [
         [],
     ),
     (shop(BLAMES_POOL, BLAMES_POOL, OLD), [REFUSES], [REFUSES]),
+    (shop(BLAMES_POOL | IGNORES_POOL), [REFUSES], [REFUSES]),
     (shop(BLAMES_POOL | OLD), ["none: Waiting for shop (0 of 1)…"], []),
     (shop(BLAMES_POOL | SILENT), ["none: Waiting for shop (0 of 1)… Instances: 1 silent."], []),
     (
