@@ -47,9 +47,8 @@ def _record(slot: Slot, error: BaseException) -> None:
         default = next((each for each in unset if each.shape.name == error.title != slot.shape.name), None)
         for detail in error.errors():
             _record_detail(default or slot, detail)
-    elif type(error).__name__ == "SettingsError":
-        text = f"{slot.shape.name} cannot read one of its own sources, such as a variable or its .env file"
-        slot.faults.append(Fault((), text, "own_source"))
+    elif _is_error_of_source(error):
+        _refuse_own_source(slot)
     else:
         is_type_error = isinstance(error, TypeError | AttributeError)
         for each in list(_refused_by_attrs(slot)) or [slot]:
@@ -69,12 +68,24 @@ def _record_detail(start: Slot, detail: Mapping[str, Any]) -> None:
         shown = f"the name {name!r}" if _PLAIN_NAME.fullmatch(name) else "a name"
         text = f"{slot.shape.name} forbids {shown} in its own .env file. Remove it there, or set extra='ignore'"
         slot.faults.append(Fault((), text, code))
+    elif _is_error_of_source(detail.get("ctx", {}).get("error")):
+        _refuse_own_source(slot)
     elif slot.label and not slot.entries:
         _refuse_unset(slot, code, name)
     elif is_type_error and slot.suspended_fault is not None:  # No validator could read it, either.
         slot.faults.append(evolve(slot.suspended_fault, is_type_error=True))
     else:
         _refuse_by_check(slot, code, is_type_error=is_type_error)
+
+
+def _is_error_of_source(error: object) -> bool:
+    """Return whether pydantic-settings could not parse a variable."""
+    return type(error).__name__ == "SettingsError"
+
+
+def _refuse_own_source(slot: Slot) -> None:
+    text = f"{slot.shape.name} cannot read one of its own sources, such as a variable or its .env file"
+    slot.faults.append(Fault((), text, "own_source"))
 
 
 def _refuse_unset(slot: Slot, code: str, name: str) -> None:

@@ -12,6 +12,9 @@ from minicloud.client.settings.shapes import Form, Shape
 from minicloud.client.settings.slots import Slot
 from minicloud.client.settings.variables import variables_of
 
+_MAX_COMPARED_KEYS = 2000
+"""Each unknown key is compared with each field, which takes about a second for this many keys."""
+
 _MIN_SIMILARITY = 0.85
 """The share of its characters that a name must have in common with the name of a field."""
 
@@ -22,7 +25,7 @@ _MIN_SIMILARITY_IF_SHORT = 0.75
 
 def hints_for_keys(model: Shape, unknown: Sequence[Entry], places: SetPlaces) -> Iterator[str]:
     """Say which unknown keys resemble a field that has its default, or an earlier prefix's value."""
-    for layer, entries in groupby(unknown, lambda entry: entry.layer):
+    for layer, entries in groupby(unknown[:_MAX_COMPARED_KEYS], lambda entry: entry.layer):
         unset_by_model: dict[tuple[Shape, Path], dict[str, Path]] = {}  # There may be thousands of keys.
         for entry in entries:
             for inner, path, name in _models_on_the_way(model, entry, ()):

@@ -483,6 +483,8 @@ class SettingsMethods(KeyMethods):
         - ``extra="allow"`` gets no keys, and ``extra="forbid"`` refuses none.
         - Values follow the rules above: there are more spellings, an empty value is None if the
           field allows that, ``Any`` and unions get JSON, and a model's validator gets converted values.
+        - The validator of a list or a dict gets any value but a list or an object in JSON as text,
+          even without ``NoDecode``.
         - YAML's null is stored as an empty value. So ``env_ignore_empty`` keeps it for a field that
           allows None, unless the name is in capitals.
         - The text of ``env_parse_none_str`` stays a text for a field that does not allow None.

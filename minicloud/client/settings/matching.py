@@ -121,9 +121,16 @@ def match_names(model: Shape, entry: Entry) -> Iterator[FieldMatch]:
     for each, shape in [(each, shape) for each, shape in model.fields if folded_rest.startswith(each.folded_names)]:
         for name in dict.fromkeys((*each.aliases, each.name)):
             for prefix in dict.fromkeys(("", each.env_prefix)):
-                if after := _after(prefix + name, entry):
+                after = _after(prefix + name, entry)
+                if after and not _has_longer_delimiter(model, entry.name[len(prefix + name) :]):
                     is_declared = _is_declared(model, each, prefix + name)
                     yield FieldMatch(each, shape, after, name, has_env_prefix=bool(prefix), is_declared=is_declared)
+
+
+def _has_longer_delimiter(model: Shape, tail: str) -> bool:
+    """Return whether ``__`` is only the start of the model's ``env_nested_delimiter``, as in ``___``."""
+    delimiter = model.options.delimiter if model.options else ""
+    return delimiter != "__" and delimiter.startswith("__") and tail.startswith(delimiter)
 
 
 def _is_declared(model: Shape, each: ModelField, name: str) -> bool:

@@ -28,7 +28,7 @@ from minicloud.client.settings.nesting import (
     nested_fields,
 )
 from minicloud.client.settings.shapes import Form, Shape
-from minicloud.client.settings.variables import variables_of
+from minicloud.client.settings.variables import Variable, variables_of
 
 
 def entries_of(values: Mapping[str, Mapping[str, bytes]]) -> list[Entry]:
@@ -102,26 +102,27 @@ class Selection:
         for destination in destinations:
             self.places.add(destination)
 
-    def _is_free(self, entry: Entry) -> bool:
-        """Return whether no other key of the entry's layer sets what its route leads to."""
-        return entry.layer not in self.places.layers_of(entry.route)
-
     def _can_reach(self, nested: NestedField) -> bool:
         return self._assumes_other_keys or self.places.can_reach(nested)
 
     def _accept_variables(self, entries: Sequence[Entry]) -> None:
+        variables = variables_of(self._model)
+        if not variables:
+            return
         usual_fields = {entry: set(self._fields_of(entry)) for entry in entries}
         # A variable sets every field that declares it, but YAML's "port" is only for one field.
         names = {entry: entry.name.lower() for entry in entries if entry.name.isupper() or not usual_fields[entry]}
-        for variable in variables_of(self._model):
+        for variable in variables:
             start = variable.name.lower()
-            for entry, name in names.items():
-                if not name.startswith(start) or variable.nested.path[0] in usual_fields[entry]:
-                    continue
-                for routed in variable.entries_for(entry):
-                    is_wanted = self._is_free(routed) and self._can_reach(variable.nested)
-                    if is_wanted and not variable.is_overridden_by_argument():
-                        self._accept(routed)
+            for entry in [entry for entry, name in names.items() if name.startswith(start)]:
+                if not usual_fields[entry] or variable.shares(entry, usual_fields[entry]):
+                    self._accept_variable(variable, entry)
+
+    def _accept_variable(self, variable: Variable, entry: Entry) -> None:
+        for routed in variable.entries_for(entry):
+            is_free = routed.layer not in self.places.layers_of(routed.route)
+            if is_free and self._can_reach(variable.nested) and not variable.is_overridden_by_argument():
+                self._accept(routed)
 
     def _accept_only_keys_of_required_fields(self, foreign: Sequence[Entry]) -> None:
         if not foreign:

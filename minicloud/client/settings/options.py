@@ -36,7 +36,9 @@ def options_of(kind: object) -> SettingsOptions | None:
     library = sys.modules.get("pydantic_settings")
     if library is None or not isinstance(kind, type) or not issubclass(kind, library.BaseSettings):
         return None
-    config = getattr(kind, "model_config", {})  # An older release of the library lacks some options.
+    # An older release of the library lacks some options, and then ignores them.
+    known_names = library.BaseSettings.model_config
+    config = {name: value for name, value in getattr(kind, "model_config", {}).items() if name in known_names}
     return SettingsOptions(
         prefix=config.get("env_prefix") or "",
         prefix_target=config.get("env_prefix_target", "variable"),

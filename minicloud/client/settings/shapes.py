@@ -170,8 +170,10 @@ class _Scope:
         """Return the shape of an annotation."""
         if not self.is_in_pydantic and _needs_pydantic(annotation):
             shape = evolve(self, is_in_pydantic=True).describe(annotation)
-            adapter = sys.modules["pydantic"].TypeAdapter(annotation)
-            return evolve(shape, checks=(*shape.checks, partial(adapter.validate_python, strict=False)))
+            check = partial(sys.modules["pydantic"].TypeAdapter(annotation).validate_python, strict=False)
+            if shape.options is not None and annotation is shape.kind:
+                check = partial(_call_base_settings, annotation, check)
+            return evolve(shape, checks=(*shape.checks, check))
         origin = get_origin(annotation) or annotation
         arguments = get_args(annotation)
         if origin is Annotated:
@@ -283,6 +285,11 @@ def _needs_pydantic(annotation: Any) -> bool:
         return any(type(note).__module__.startswith(("pydantic", "annotated_types")) for note in notes)
     kind = get_origin(annotation) or annotation
     return is_pydantic(kind) or hasattr(kind, "__get_pydantic_core_schema__")
+
+
+def _call_base_settings(model: type, validate: Callable[[Any], Any], value: Any) -> Any:
+    """Build a BaseSettings as its program would. ``validate`` would run its "after" validators twice."""
+    return model(**value) if isinstance(value, dict) else validate(value)
 
 
 def _check_constraint(constraint: msgspec.Meta, value: Any) -> Any:

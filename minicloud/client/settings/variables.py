@@ -6,7 +6,7 @@ With ``env_nested_delimiter="_"``, the variable ``DB_HOST`` sets ``db.host``. It
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from attrs import evolve, frozen
@@ -31,7 +31,12 @@ class Variable:
     def entries_for(self, entry: Entry) -> Iterator[Entry]:
         """Yield the entry with its route, if it is this variable or nests under it."""
         reader = _Reader(evolve(entry, options=self.options), self.options)
-        return reader.after(self.name, self.declared, entry.rest or "", self.nested.shape, self.nested.path, splits=0)
+        return reader.after(self.name, self.declared, entry.name, self.nested.shape, self.nested.path, splits=0)
+
+    def shares(self, entry: Entry, taken_by: Collection[str]) -> bool:
+        """Return whether the variable also gets an entry that these outermost fields have taken."""
+        has_right_case = not self.options.is_case_sensitive or entry.name.startswith(self.name)
+        return has_right_case and self.nested.path[0] not in taken_by
 
     def is_overridden_by_argument(self) -> bool:
         """Return whether a default such as ``Db(host="replica")`` beats the variable for ``host``."""
@@ -73,12 +78,12 @@ class _Reader:
         delimiter = self._options.delimiter
         if declared.steps and rest.lower() == name.lower():
             for value in _at(self._entry.parsed(), declared.steps):
-                yield evolve(self._routed(path), value=value, is_in_json=True)
+                yield evolve(self._entry.routed_to(path), value=value, is_in_json=True)
         elif delimiter or not declared.steps:
             name = delimiter.join([name, *map(str, declared.steps)])
             start = name + delimiter
             if rest.lower() == name.lower():
-                yield self._routed(path)
+                yield self._entry.routed_to(path)
             elif delimiter and rest[: len(start)].lower() == start.lower() and shape.form is not Form.ANY:
                 yield from self._inside(shape, rest[len(start) :], path, splits + 1)
 
@@ -102,7 +107,7 @@ class _Reader:
             item = shape.as_dict.members[1]
             if tail and item.can_be_folder:
                 return self._inside(item, tail, (*path, first), splits + 1)
-            return [self._routed((*path, rest))]
+            return [self._entry.routed_to((*path, rest))]
         return []
 
     def _split(self, rest: str, splits: int) -> tuple[str, str]:
@@ -111,9 +116,6 @@ class _Reader:
             return rest, ""
         first, _delimiter, tail = rest.partition(self._options.delimiter)
         return first, tail
-
-    def _routed(self, path: Path) -> Entry:
-        return self._entry.routed_to(path)
 
 
 def _at(parsed: Any, steps: Sequence[str | int]) -> list[Any]:
