@@ -40,7 +40,8 @@ function place(labels, chart) {
     if (row < 0) return [];
     return { label: labels[line], x: chart.valToPos(times[row], "x"), y: chart.valToPos(values[row] ?? 0, "y") };
   });
-  ends.sort((one, other) => one.y - other.y);
+  // Of two lines that end at the same height, the later one gets the upper label: p99 before p50.
+  ends.reverse().sort((one, other) => one.y - other.y);
   const heights = spread(ends.map(({ y }) => y), chart.bbox.height / devicePixelRatio);
   ends.forEach(({ label, x }, index) => {
     label.style.left = `${Math.round(x)}px`;

@@ -158,7 +158,8 @@ function drawElections(chart, elections) {
   const scale = devicePixelRatio;
   let free = Infinity;
   ctx.save();
-  ctx.strokeStyle = ctx.fillStyle = colourOf("--warn");
+  ctx.fillStyle = colourOf("--warn");
+  ctx.strokeStyle = `${colourOf("--warn")}b0`;
   ctx.lineWidth = scale;
   ctx.font = AXIS_FONT.replace(/\d+/, (size) => size * scale);
   [ctx.textAlign, ctx.textBaseline] = ["left", "bottom"];

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import http.client
+import math
 import threading
+import time
 import urllib.parse
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -16,6 +18,8 @@ from tests.dashboard.cluster_page import LIVE
 from tests.support.cluster import Cluster
 
 RESPONSE_TIMEOUT_S = 10.0
+WAVE_S = 120.0
+"""The period of the load. The plots have a point for every five seconds, so a short wave would be a zigzag."""
 
 
 def dashboard_url(cluster: Cluster, name: str, view: str = "cluster") -> str:
@@ -47,7 +51,7 @@ class WavyLoad:
             key = keys[number // 3 % len(keys)]  # Every third request is a write.
             with suppress(OSError, http.client.HTTPException):
                 self._send(connection, key, number)
-            wave = 1 + (number // 150) % 5
+            wave = 3 + math.sin(math.tau * time.monotonic() / WAVE_S)
             if self._stopped.wait(self.pause_s * wave):
                 connection.close()
                 return
