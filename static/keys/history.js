@@ -8,6 +8,7 @@ import { readFailure, showAtValue } from "./messages.js";
 import { showKey, showText } from "./names.js";
 import { currentStep, focusInPanel, inThisStep, nextStep, showPart } from "./panel.js";
 import { putBack } from "./undo.js";
+import { failureMessage } from "../read-failure.js";
 import { mayReadHistoryOf, mayWrite, onRights } from "../rights.js";
 import { serial, shortSize, timeOf } from "../text.js";
 
@@ -19,6 +20,7 @@ let key = null;
 let versions = [];
 /** The version whose difference is shown, with its `bytes`; or null. */
 let chosen = null;
+const failure = failureMessage("value-message");
 
 /** `onBack()` leaves the history. `onWritten(key)` is called after a version was put back. */
 export function startHistory({ onBack, onWritten }) {
@@ -89,6 +91,7 @@ export async function reloadHistory() {
     return showFailure(error);
   }
   if (!isCurrent()) return;
+  failure.clear();
   versions = found;
   const hadFocus = $("versions").contains(document.activeElement);
   $("versions").replaceChildren(...versions.map(versionRow));
@@ -107,7 +110,7 @@ function showFailure(error) {
     showAtValue("none", "");
     reloadHistory();
   };
-  showAtValue("bad", readFailure(error, "value", inThisStep(retry)));
+  failure.show(readFailure(error, "value", inThisStep(retry)));
 }
 
 function hintFor(page) {

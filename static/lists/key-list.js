@@ -15,9 +15,10 @@ const WRITES = { put: "changed", absent: "created", unknown: "written; its earli
  * Returns the list, and the button if the list lacks keys.
  * @param {Revision} revision
  * @param {(error: unknown) => void} onFailure Called if further keys could not be read.
+ * @param {() => void} onSuccess Called once further keys are shown.
  * @returns {HTMLElement[]}
  */
-export function keyList(revision, onFailure) {
+export function keyList(revision, onFailure, onSuccess) {
   const list = element("div", "changes", ...revision.versions.slice(0, SHOWN_KEYS).map(versionBox));
   let folded = revision.versions.slice(SHOWN_KEYS);
   let { rest } = revision;
@@ -39,6 +40,7 @@ export function keyList(revision, onFailure) {
       // The button moves far down, or disappears.
       if (document.activeElement === button) boxes[0]?.querySelector("a")?.focus({ preventScroll: true });
       drawButton();
+      onSuccess();
     } catch (error) {
       if (!isRequestError(error)) throw error;
       onFailure(error);

@@ -10,12 +10,16 @@ from minicloud.raft.configuration import Configuration, Suffrage
 from tests.dashboard.browser import GONE, Browser, Page
 from tests.dashboard.cluster_page import CONFIRMING, STALE, click_on_card, open_cluster, submit_node
 from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.held_responses import Requests
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.real_node import open_view, send
 from tests.dashboard.simulated_page import SimulatedPage
+from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns
 
 NOTICE = "document.getElementById('members-message').textContent"
+FAILING_HISTORY = "path.startsWith('/history') ? new Response('', {status: 502}) : null"
 
 
 async def confirm(page: Page, notice: str) -> None:
@@ -115,3 +119,31 @@ async def test_a_key_that_is_back_is_not_called_deleted(browser: Browser, nodes:
     await keys.page.click("refresh")
     await keys.wait_for("value-view")
     assert (await keys.value(), await keys.page.text("value-message")) == ("back", "")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_failed_read_of_a_history_is_forgotten_after_a_good_one(browser: Browser, node: Node) -> None:
+    send(node, "PUT", "/kv/versioned", b"one")
+    keys = await open_view(browser, node, "keys/versioned")
+    await keys.wait_for("value-view")
+    requests = await Requests.intercept(keys)
+    await requests.replace(FAILING_HISTORY)
+    await keys.click("to-history", "A proxy responded with status 502.")
+    await requests.replace("null")
+    await keys.page.click("refresh")
+    await keys.page.until("document.getElementById('versions').children.length > 0")
+    assert await keys.page.text("value-message") == ""
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_failed_read_of_older_changes_is_forgotten_after_a_good_one(browser: Browser, node: Node) -> None:
+    for number in range(120):
+        send(node, "PUT", f"/kv/many/{number}", b"v")
+    keys = await open_view(browser, node, "recent")
+    await keys.wait_for("recent-older")
+    requests = await Requests.intercept(keys)
+    await requests.replace(FAILING_HISTORY)
+    await keys.click("recent-older", "A proxy responded with status 502.", "recent-message")
+    await requests.replace("null")
+    await keys.page.click("recent-older")
+    await keys.page.until("document.getElementById('recent-message').textContent === ''")
