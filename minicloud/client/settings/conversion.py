@@ -341,6 +341,7 @@ def _fill_model(slot: Slot) -> None:
     outer_environment = slot.environment if model.is_left_to_pydantic else ()
     environment = [*outer_environment, *defaults.environment_of(model)]
     arguments: dict[str, Any] = {}
+    kept_defaults: dict[str, Any] = {}
     for each, shape in model.fields:
         inner = slot.for_field(each, shape, entries_by_field[each.name])
         inner.environment = defaults.environment_of_field(environment, each)
@@ -350,7 +351,7 @@ def _fill_model(slot: Slot) -> None:
             inner = _fill(inner)
             set_argument(arguments, each.argument, inner.value)
         elif each.name not in inherited and (kept := _kept_default(slot, inner, each)) is not None:
-            set_argument(arguments, each.argument, kept)
+            kept_defaults[each.name] = kept
         elif each.name in left_to_class or defaults.environment_of_field(outer_environment, each):
             pass  # The model or an enclosing BaseSettings fills this field.
         elif each.name in converted_again:
@@ -362,10 +363,14 @@ def _fill_model(slot: Slot) -> None:
         elif each.is_required and not model.is_left_to_pydantic:  # pydantic may find it elsewhere.
             inner.refuse_as_missing()
         slot.inner[each.name] = inner
-    _build_model(slot, arguments)
+    _build_model(slot, arguments, kept_defaults)
 
 
-def _build_model(slot: Slot, arguments: dict[str, Any]) -> None:
+def _build_model(slot: Slot, arguments: dict[str, Any], kept_defaults: Mapping[str, Any]) -> None:
+    kept_names = kept_defaults.keys() - defaults.fields_set_by_own_code(slot.shape, arguments, kept_defaults)
+    for each, _shape in slot.shape.fields:
+        if each.name in kept_names:
+            set_argument(arguments, each.argument, kept_defaults[each.name])
     slot.source = slot.shape.kind
     if slot.shape.is_left_to_pydantic:
         slot.value = arguments

@@ -7,15 +7,15 @@ change it: the key ``db/port`` must never give the program another host.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from copy import copy
+from copy import copy, deepcopy
 from typing import Any
 
 from typing_extensions import is_typeddict
 
 from minicloud.client.settings.faults import REFUSALS
-from minicloud.client.settings.fields import ModelField, set_argument
+from minicloud.client.settings.fields import ModelField, is_pydantic, set_argument
 from minicloud.client.settings.shapes import Shape
 
 UNKNOWN_DEFAULT = object()
@@ -84,6 +84,21 @@ def fields_left_to_class(model: Shape, default: Any) -> set[str]:
     return left
 
 
+def fields_set_by_own_code(model: Shape, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
+    """Return those of a pydantic model's random fields that get a fixed value if we do not pass them.
+
+    Its own ``__init__`` or a "before" validator may fill in a signing key, for example from a vault.
+    """
+    has_own_init = not getattr(model.kind.__init__, "__module__", "pydantic").startswith("pydantic")
+    if not names or not is_pydantic(model.kind) or not (model.reads_its_input or has_own_init):
+        return set()
+    try:
+        one, other = model.kind(**deepcopy(arguments)), model.kind(**deepcopy(arguments))
+        return {name for name in names if getattr(one, name) == getattr(other, name)}
+    except REFUSALS:  # The conversion reports this error, unless an enclosing model avoids it.
+        return set()
+
+
 def _build(model: Shape, values: Mapping[str, Any]) -> Any:
     arguments: dict[str, Any] = {}
     for each, _shape in model.fields:
@@ -129,12 +144,14 @@ def _chosen_sources(model: Any) -> tuple[Any, Sequence[Any]]:
     if library is None or not issubclass(model, library.BaseSettings):
         return None, ()
     arguments = library.InitSettingsSource(model, {})
+    # In pydantic-settings 2.0, the sources do not look these options up themselves.
+    options = {name: model.model_config.get(name) for name in ("env_prefix", "case_sensitive")}
     return arguments, model.settings_customise_sources(
         model,
         init_settings=arguments,
-        env_settings=library.EnvSettingsSource(model),
-        dotenv_settings=library.DotEnvSettingsSource(model),
-        file_secret_settings=library.SecretsSettingsSource(model),
+        env_settings=library.EnvSettingsSource(model, **options),
+        dotenv_settings=library.DotEnvSettingsSource(model, **options),
+        file_secret_settings=library.SecretsSettingsSource(model, **options),
     )
 
 

@@ -10,7 +10,7 @@ from uuid import UUID, uuid4
 import attrs
 import msgspec
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, SecretStr
+from pydantic import AfterValidator, BaseModel, Field, SecretStr, model_validator
 from pydantic_settings import BaseSettings
 
 from minicloud.client.settings.conversion import convert
@@ -89,6 +89,27 @@ def test_a_variable_beats_it(monkeypatch: pytest.MonkeyPatch) -> None:
     first, second = one_after_another(Shop)
     assert (first.key, first.auth.key.get_secret_value(), first.other.user) == ("mine", "mine", "mine")
     assert first == second
+
+
+def test_a_value_from_the_models_own_code_beats_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Keys(BaseSettings, env_prefix="SHOP_"):
+        key: str = Field(default_factory=token_hex)
+        salt: str = Field(default_factory=token_hex)
+
+    class ByValidator(Keys):
+        @model_validator(mode="before")
+        @classmethod
+        def from_vault(cls, given):
+            return {"key": "mine"} | given
+
+    class ByInit(Keys):
+        def __init__(self, **given):
+            super().__init__(_env_prefix="OTHER_", **given)
+
+    monkeypatch.setenv("OTHER_KEY", "mine")
+    for model in (ByValidator, ByInit):
+        first, second = one_after_another(model)
+        assert (first.key, second.key, first.salt) == ("mine", "mine", second.salt)
 
 
 def test_it_is_converted_once_and_fails_no_check_that_a_default_skips() -> None:
