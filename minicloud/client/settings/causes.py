@@ -21,7 +21,7 @@ from minicloud.client.settings.shapes import Form
 from minicloud.client.settings.slots import Slot
 
 _TYPE_ERROR_CODES = re.compile(r".*_(type|parsing)|enum|literal_error|is_instance_of|none_required|int_from_float")
-"""The codes with which pydantic says that it cannot read a value, rather than that it refuses it."""
+"""pydantic's codes for a value that it cannot read, as opposed to one that it refuses."""
 
 _PLAIN_NAME = re.compile(r"[A-Za-z_][\w.-]{0,40}")
 """Anything else in the place of a name may be a line of a secret that has lost its quotes."""
@@ -42,7 +42,7 @@ def build(slot: Slot, function: Callable[..., Any], /, *arguments: Any, **option
 def _record(slot: Slot, error: BaseException) -> None:
     pydantic = sys.modules.get("pydantic")
     if pydantic is not None and isinstance(error, pydantic.ValidationError):
-        # The factory of a default, such as an inner BaseSettings, raises an error about its own class.
+        # A default factory, such as an inner BaseSettings, raises an error about its own class.
         unset = [each for each in slot.all_slots() if each.label and not each.entries]
         default = next((each for each in unset if each.shape.name == error.title != slot.shape.name), None)
         for detail in error.errors():

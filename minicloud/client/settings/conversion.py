@@ -57,7 +57,7 @@ def convert(
     *,
     generated: Generated | None = None,
 ) -> Conversion:
-    """Build the settings from the keys of each prefix. ``generated`` keeps their random defaults."""
+    """Build the settings from the keys of each prefix. ``generated`` keeps random defaults."""
     try:
         return _convert(model, values, may_be_empty, generated)
     except RecursionError:
@@ -393,7 +393,7 @@ def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
     entries_by_field = defaultdict(list)
     for matches in all_matches:
         for found in matches:
-            # An alias that several fields share is a fallback, and no duplicate of an earlier alias.
+            # A shared alias is a fallback, and no duplicate of an earlier alias.
             if len(matches) == 1 or found.preference == preferred[found.field.name, found.entry.layer]:
                 entries_by_field[found.field.name].append(found.entry)
     return entries_by_field
@@ -413,7 +413,7 @@ def _generated_default(slot: Slot, each: ModelField) -> Any:
 
 
 def _kept_default(model: Slot, slot: Slot, each: ModelField) -> Any:
-    """Return the argument that keeps the random default of a field that no key sets, or else None."""
+    """Return the argument that keeps the random default of an unset field, or else None."""
     is_made_by_class = slot.shape.form is Form.MODEL and (each.default_factory is slot.shape.kind or slot.environment)
     kept = _with_kept_defaults(slot) if is_made_by_class else _kept_value(model, slot, each)
     if kept is not None and each.is_checked and not each.is_default_treated_as_argument:

@@ -85,9 +85,9 @@ def fields_left_to_class(model: Shape, default: Any) -> set[str]:
 
 
 def fields_set_by_own_code(model: Shape, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
-    """Return those of a pydantic model's random fields that get a fixed value if we do not pass them.
+    """Return the random fields of a pydantic model that get a fixed value if we do not pass them.
 
-    Its own ``__init__`` or a "before" validator may fill in a signing key, for example from a vault.
+    Its own ``__init__`` or a "before" validator may fill in a signing key from a vault.
     """
     has_own_init = not getattr(model.kind.__init__, "__module__", "pydantic").startswith("pydantic")
     if not names or not is_pydantic(model.kind) or not (model.reads_its_input or has_own_init):

@@ -13,7 +13,8 @@ from enum import Enum
 from attrs import frozen
 
 REFUSALS = (Exception, SystemExit)
-"""What a program's validator may raise. Some call ``sys.exit``, as they expect to run at the start."""
+"""What a program's validator may raise. Some call ``sys.exit``, as they usually run at the start.
+"""
 
 MAX_LISTED = 10
 """A message names at most this many keys or choices in a row, and this many faults."""

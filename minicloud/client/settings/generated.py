@@ -85,7 +85,7 @@ def _differ_at_random(shape: Shape, one: object, other: object) -> bool:
 
 
 def _is_time(value: object) -> bool:
-    """Return whether this is a time as text, such as the result of ``datetime.now().isoformat()``."""
+    """Return whether this is a time as text, such as ``datetime.now().isoformat()``."""
     if not isinstance(value, str) or ":" not in value:
         return False
     try:

@@ -24,7 +24,7 @@ _MIN_SIMILARITY_IF_SHORT = 0.75
 
 
 def hints_for_keys(model: Shape, unknown: Sequence[Entry], places: SetPlaces) -> Iterator[str]:
-    """Say which unknown keys resemble a field that has its default, or an earlier prefix's value."""
+    """Say which unknown keys resemble a field that their prefix and later ones leave unset."""
     for layer, entries in groupby(unknown[:_MAX_COMPARED_KEYS], lambda entry: entry.layer):
         unset_by_model: dict[tuple[Shape, Path], dict[str, Path]] = {}  # There may be thousands of keys.
         for entry in entries:

@@ -452,26 +452,27 @@ class SettingsMethods(KeyMethods):
           ``env_ignore_empty``.
         - The model's constraints and validators apply.
 
-        A field's "before", "wrap" or "plain" validator in pydantic gets the value unconverted, so it
-        may read ``30`` as minutes, or split ``a,b`` into a list:
+        A field's "before", "wrap" or "plain" validator in pydantic gets the value unconverted, so
+        it may read ``30`` as minutes, or split ``a,b`` into a list:
 
-        - In a BaseSettings, it gets the text. Elsewhere, it gets a JSON value if that loses nothing,
-          but a text, bytes, a secret or a path gets the text, and a ``bool`` gets a bool.
+        - In a BaseSettings, it gets the text. Elsewhere, it gets a JSON value if that loses
+          nothing, but a text, bytes, a secret or a path gets the text, and a ``bool`` gets a bool.
         - Lists and objects in JSON are parsed first, even with ``NoDecode``. An empty value stays
           empty, unless the field allows None.
         - If pydantic then cannot read the value, as with ``1m30s``, or the validator raises
           TypeError or AttributeError, the field is converted, and validated again. A ValueError or
           a failed constraint is final.
         - ``Any``, a union with ``str``, a whole model's validator and a converter of attrs get the
-          converted value. A model's "before" validator gets a text only if that cannot be converted.
+          converted value. A model's "before" validator gets a text only if that cannot be
+          converted.
 
-        A BaseSettings gets what pydantic-settings would read from the same ``.env`` file, or the keys
-        are refused. ``env_prefix``, ``env_nested_delimiter``, ``env_ignore_empty``,
+        A BaseSettings gets what pydantic-settings would read from the same ``.env`` file, or the
+        keys are refused. ``env_prefix``, ``env_nested_delimiter``, ``env_ignore_empty``,
         ``env_parse_none_str`` and ``env_parse_enums`` count, and so do the variables of an inner
         BaseSettings. These are the differences:
 
-        - More names match, as described above, even with ``case_sensitive``. ``__`` always nests, and
-          wins over another delimiter. A field's name may contain the delimiter.
+        - More names match, as described above, even with ``case_sensitive``. ``__`` always nests,
+          and wins over another delimiter. A field's name may contain the delimiter.
         - ``env_prefix`` is optional. But if any key of a prefix has it, a name in capitals without
           it is not the class's, unless it is an alias, or the only key for a required field.
         - ``DB_PASSWORD`` sets ``db.password`` if it overrides an earlier prefix. Otherwise, it does
@@ -482,7 +483,8 @@ class SettingsMethods(KeyMethods):
         - The names in a dict keep their case, and the rest of a default model stays.
         - ``extra="allow"`` gets no keys, and ``extra="forbid"`` refuses none.
         - Values follow the rules above: there are more spellings, an empty value is None if the
-          field allows that, ``Any`` and unions get JSON, and a model's validator gets converted values.
+          field allows that, ``Any`` and unions get JSON, and a model's validator gets converted
+          values.
         - The validator of a list or a dict gets any value but a list or an object in JSON as text,
           even without ``NoDecode``.
         - YAML's null is stored as an empty value. So ``env_ignore_empty`` keeps it for a field that

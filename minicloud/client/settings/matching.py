@@ -76,7 +76,7 @@ class FieldMatch:
 
     @property
     def preference(self) -> int:
-        """The position of the name among the field's aliases. pydantic takes the first that is set."""
+        """The name's position among the field's aliases. pydantic takes the first that is set."""
         return (*self.field.aliases, self.name).index(self.name)
 
 
@@ -128,7 +128,7 @@ def match_names(model: Shape, entry: Entry) -> Iterator[FieldMatch]:
 
 
 def _has_longer_delimiter(model: Shape, tail: str) -> bool:
-    """Return whether ``__`` is only the start of the model's ``env_nested_delimiter``, as in ``___``."""
+    """Return whether ``__`` is only the start of the model's delimiter, as in ``___``."""
     delimiter = model.options.delimiter if model.options else ""
     return delimiter != "__" and delimiter.startswith("__") and tail.startswith(delimiter)
 

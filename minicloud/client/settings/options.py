@@ -14,7 +14,7 @@ class SettingsOptions:
     prefix: str
     """``env_prefix``."""
     prefix_target: str
-    """``env_prefix_target``: whether the prefix is for fields' own names, for aliases, or for all."""
+    """``env_prefix_target``: whether the prefix is for fields' names, for aliases, or for all."""
     delimiter: str
     """``env_nested_delimiter``, or empty."""
     max_split: int

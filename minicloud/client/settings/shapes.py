@@ -288,7 +288,7 @@ def _needs_pydantic(annotation: Any) -> bool:
 
 
 def _call_base_settings(model: type, validate: Callable[[Any], Any], value: Any) -> Any:
-    """Build a BaseSettings as its program would. ``validate`` would run its "after" validators twice."""
+    """Call a BaseSettings, because ``validate`` would run its "after" validators twice."""
     return model(**value) if isinstance(value, dict) else validate(value)
 
 

@@ -39,7 +39,7 @@ class Variable:
         return has_right_case and self.nested.path[0] not in taken_by
 
     def is_overridden_by_argument(self) -> bool:
-        """Return whether a default such as ``Db(host="replica")`` beats the variable for ``host``."""
+        """Return whether a default such as ``Db(host="replica")`` beats the variable."""
         outer = self.nested.outer
         if outer is None:
             return False
@@ -119,7 +119,7 @@ class _Reader:
 
 
 def _at(parsed: Any, steps: Sequence[str | int]) -> list[Any]:
-    """Return the value at the rest of an ``AliasPath`` in a list, which is empty if there is none."""
+    """Return a list with the value at the rest of an ``AliasPath``, or an empty list."""
     for step in steps:
         if not isinstance(parsed, list | dict):
             return []
