@@ -110,6 +110,9 @@ Set-Alias curl.exe curl
 """
 """Defines for PowerShell on Linux the commands in the guides that only Windows has."""
 
+EXIT_ON_FAILURE = "\nif (-not $? -or $LASTEXITCODE) { exit 1 }\n"
+"""Ends a script for PowerShell, which would otherwise exit with 0 even if its last command has failed."""
+
 SETTLE_LIMIT_S = 60
 """Until a started node is a healthy voter, or an endless command has printed its output, on a busy machine."""
 
@@ -180,7 +183,8 @@ class Session:
             return "python example.py"
         if self._powershell:
             commands = (example.powershell or example.block).text
-            (self._terminal.folder / "example.ps1").write_text(WINDOWS_ONLY + commands, encoding="utf-8")
+            script = WINDOWS_ONLY + commands + EXIT_ON_FAILURE
+            (self._terminal.folder / "example.ps1").write_text(script, encoding="utf-8")
             return f"{self._powershell} -NoProfile -File example.ps1"
         return example.block.text
 

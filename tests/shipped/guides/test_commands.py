@@ -51,6 +51,13 @@ def test_every_command_has_the_output_in_the_guide(guide: str, session: Session)
         assert session.page_status(page) == "200", page
 
 
+@pytest.mark.parametrize("command", ["cloudctl no-such-command", "no-such-program"])
+def test_a_failure_is_noticed_although_the_guide_shows_no_output(command: str, session: Session) -> None:
+    block = document.Block(language="sh", mark="", text=f"{command}\n", line=1)
+    with pytest.raises(AssertionError, match="no-such"):
+        session.follow(document.Example(guide="guide.md", block=block, powershell=None, output=None))
+
+
 def update(guide: str, changed: list[tuple[document.Block, str]]) -> None:
     """Replace outputs in a guide, the last one first, so that line numbers stay valid."""
     lines = document.read(guide).splitlines(keepends=True)
