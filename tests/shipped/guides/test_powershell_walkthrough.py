@@ -32,14 +32,23 @@ $OutputEncoding = [Text.Encoding]::ASCII
 STATUS = "curl.exe -o response -w '%{http_code}'"
 AS_JSON = '-H "Content-Type: application/json"'
 TASK_SCHEDULER = """\
-function New-ScheduledTaskAction($Execute, $Argument) { @{ Program = $Execute; Arguments = $Argument } }
+function New-ScheduledTaskAction($Execute, $Argument, $WorkingDirectory) {
+  if ($IsLinux -or $IsMacOS) {
+    $Execute = $Execute -replace '^cmd.exe$', 'sh'
+    $Argument = $Argument -replace '^/c ', '-c '
+  }
+  @{ FilePath = $Execute; ArgumentList = $Argument; WorkingDirectory = $WorkingDirectory }
+}
 function New-ScheduledTaskTrigger([switch]$Daily, [datetime]$At) { if ($Daily) { "daily at $($At.Hour)" } }
 function Register-ScheduledTask($TaskName, $Action, $Trigger) {
-  $process = Start-Process $Action.Program -ArgumentList $Action.Arguments -NoNewWindow -Wait -PassThru
+  $process = Start-Process @Action -NoNewWindow -Wait -PassThru
   "$Trigger, status $($process.ExitCode)"
 }
 """
-"""Stands in for Task Scheduler's commands, and runs a task as soon as it is registered."""
+"""Stands in for Task Scheduler's commands, and runs a task as soon as it is registered.
+
+Outside Windows, ``sh`` stands in for ``cmd.exe``.
+"""
 
 
 @pytest.fixture
@@ -205,15 +214,18 @@ def test_the_advice_for_files_and_pipes_keeps_text_outside_ascii(cluster: Cluste
 
 
 def test_the_nightly_task_runs_once_and_is_no_failure_on_the_other_machine(cluster: Cluster) -> None:
-    """Only the three paths differ from the guide."""
-    (cluster.folder / "client").mkdir()
-    (cluster.folder / "client/servers").write_text(cluster.up[0].url)
+    """Only the paths differ from the guide."""
+    folder = cluster.folder / "report"
+    (folder / "client").mkdir(parents=True)
+    (folder / "client/servers").write_text(cluster.up[0].url)
+    (folder / "report.py").write_text("import sys; print('written', flush=True); print('a warning', file=sys.stderr)")
     task = (
         block_with("Register-ScheduledTask", "docs/locks.md")
         .replace(r"'C:\src\minicloud\.venv\Scripts\cloudctl.exe'", "(Get-Command cloudctl).Source")
+        .replace(r"C:\report\.venv\Scripts\python.exe", sys.executable)
         .replace(r"C:\report\client", "client")
-        .replace(r"C:\report\report.exe", "cloudctl add reports")
+        .replace(r"'C:\report'", f"'{folder}'")
     )
-    assert enter(cluster, TASK_SCHEDULER + task).endswith("daily at 3, status 0")
-    assert enter(cluster, TASK_SCHEDULER + task) == "daily at 3, status 0"
-    assert cluster.up[0].get("reports") == b"1"
+    for _machine in range(2):
+        assert enter(cluster, TASK_SCHEDULER + task) == "daily at 3, status 0"
+        assert (folder / "report.log").read_text().splitlines() == ["written", "a warning"]
