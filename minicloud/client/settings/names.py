@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 
 from attrs import evolve
 
@@ -143,13 +144,8 @@ class Selection:
             self._accept(entry)
 
     def _accept_flat_names(self, unknown: Sequence[Entry]) -> None:
-        fields_by_name = defaultdict(list)
-        for nested in nested_fields(self._model) if unknown else ():
-            if nested.shape.form is not Form.MODEL:
-                for name in nested.flat_names():
-                    fields_by_name[name].append(nested)
         for entry in unknown:
-            for nested in fields_by_name[as_variable(entry.name)]:
+            for nested in _fields_by_flat_name(self._model).get(as_variable(entry.name), ()):
                 if self._counts_as_flat_name(entry, nested):
                     self._accept(entry.routed_to(nested.path))
                     break
@@ -163,6 +159,16 @@ class Selection:
         if self._assumes_other_keys:
             return not must_override or entry.layer > 0
         return not must_override or any(layer < entry.layer for layer in layers)
+
+
+@lru_cache
+def _fields_by_flat_name(model: Shape) -> Mapping[str, Sequence[NestedField]]:
+    fields_by_name = defaultdict(list)
+    for nested in nested_fields(model):
+        if nested.shape.form is not Form.MODEL:
+            for name in nested.flat_names():
+                fields_by_name[name].append(nested)
+    return fields_by_name
 
 
 def _is_ignored_as_empty(entry: Entry, destination: Destination) -> bool:

@@ -7,6 +7,7 @@ With ``env_nested_delimiter="_"``, the variable ``DB_HOST`` sets ``db.host``. It
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from functools import lru_cache
 from typing import Any
 
 from attrs import evolve, frozen
@@ -48,7 +49,8 @@ class Variable:
         return each.name in given_names and not defaults.is_set_by(defaults.sources_of(self.nested.model), each)
 
 
-def variables_of(model: Shape) -> list[Variable]:
+@lru_cache  # Each key that expires is matched on its own, and there may be thousands.
+def variables_of(model: Shape) -> Sequence[Variable]:
     """Return the variables of all BaseSettings in a model. If two set one field, the first wins."""
     variables = []
     for nested in nested_fields(model):
