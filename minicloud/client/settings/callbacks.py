@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import logging
 from collections.abc import Callable
+from contextvars import ContextVar
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from minicloud.client.settings.following import Follower
 
 _log = logging.getLogger("minicloud")
+
+_running: ContextVar[ChangeCallback | None] = ContextVar("running", default=None)
+"""The callback whose function the current thread or task is in."""
 
 
 class ChangeCallback:
@@ -36,6 +40,11 @@ class ChangeCallback:
         """The settings of the last call that has ended. So a child repeats a call that its fork has
         interrupted.
         """
+
+    @property
+    def is_caller(self) -> bool:
+        """Whether the code that reads this was called by the function."""
+        return _running.get() is self
 
     async def begin(self, follower: Follower) -> None:
         """Start the task, and return once the first call has ended."""
@@ -72,11 +81,14 @@ class ChangeCallback:
 
     async def _call(self, follower: Follower) -> None:
         settings = follower.keeper.status.settings
+        outer = _running.get()
+        _running.set(self)
         try:
             await self._finish(self._function(settings))
         except (Exception, SystemExit) as error:
             self._warn(follower, error)
         finally:
+            _running.set(outer)  # ``reset`` would fail if the garbage collector ends this coroutine.
             self._delivered = settings
 
     async def _finish(self, result: object) -> None:

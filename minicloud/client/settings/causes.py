@@ -20,7 +20,9 @@ from minicloud.client.settings.fields import is_pydantic, model_validators_of
 from minicloud.client.settings.shapes import Form
 from minicloud.client.settings.slots import Slot
 
-_TYPE_ERROR_CODES = re.compile(r".*_(type|parsing)|enum|literal_error|is_instance_of|none_required|int_from_float")
+_TYPE_ERROR_CODES = re.compile(
+    r".*_(type|parsing|inexact)|enum|literal_error|is_instance_of|none_required|int_from_float"
+)
 """pydantic's codes for a value that it cannot read, as opposed to one that it refuses."""
 
 _PLAIN_NAME = re.compile(r"[A-Za-z_][\w.-]{0,40}")

@@ -114,7 +114,6 @@ def _fill(slot: Slot) -> Slot:
         slot.source = ("none",)
         return slot
     slot.is_for_validator |= shape.parses_text
-    has_reader = slot.is_for_validator or slot.is_for_model_validator
     if slot.entries and (member := _named_member(shape, slot.entries[-1])) is not None:
         slot.value = slot.source = member
     elif validators.stays_unconverted(slot):
@@ -128,7 +127,7 @@ def _fill(slot: Slot) -> Slot:
         fill_folder(slot)
     else:
         _fill_from_value(slot, slot.entries[-1])
-    if has_reader and [fault.code for fault in slot.faults] in (["invalid"], ["empty"]):
+    if slot.is_for_validator and [fault.code for fault in slot.faults] in (["invalid"], ["empty"]):
         slot.suspended_fault = slot.faults.pop()  # A validator may understand the text, such as "a,b".
         slot.value = slot.source = untyped(slot.entries[-1].value)
     for check in shape.checks:

@@ -169,6 +169,8 @@ class _LiveSettings(ABC, Generic[T]):
     async def _start(self) -> None:
         if self._is_closed:
             raise RuntimeError(_USED_BEFORE)
+        if self._callback is not None and self._callback.is_caller:
+            return  # ``current`` is ready, and the start is waiting for this very call of on_change.
         call = object()
         process = os.getpid()
         while self._last_seen is None:
@@ -409,8 +411,7 @@ class SettingsMethods(KeyMethods):
           after each accepted change. The later calls come one at a time from a thread or task of
           their own, so a slow function skips states, but never delays ``current``. An asynchronous
           client awaits the result, and ``close()`` cancels that. If the function raises an error,
-          its type is logged, and the calls go on. The function may call ``sync()``, but not
-          ``start()``.
+          its type is logged, and the calls go on. The function may call ``sync()``.
 
         Only the process that has called ``start()`` writes the cache and the record. A forked
         process follows the keys, and calls ``on_change``, from its first use of the settings. It
@@ -463,8 +464,7 @@ class SettingsMethods(KeyMethods):
           TypeError or AttributeError, the field is converted, and validated again. A ValueError or
           a failed constraint is final.
         - ``Any``, a union with ``str``, a whole model's validator and a converter of attrs get the
-          converted value. A model's "before" validator gets a text only if that cannot be
-          converted.
+          converted value.
 
         A BaseSettings gets what pydantic-settings would read from the same ``.env`` file, or the
         keys are refused. ``env_prefix``, ``env_nested_delimiter``, ``env_ignore_empty``,

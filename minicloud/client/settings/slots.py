@@ -47,8 +47,6 @@ class Slot:
     """The path of the innermost field. The items of a field are converted all together, or not."""
     is_for_validator: bool = False
     """Whether a field's "before" validator will see the value."""
-    is_for_model_validator: bool = False
-    """Whether the "before" validator of a whole model will see the value."""
     must_convert: bool = False
     default: Any = None
     """The default value. If it is a model, it provides the fields that no entry sets."""
@@ -85,7 +83,6 @@ class Slot:
             path=path,
             field_path=path,
             is_for_validator=is_checked_later and self.is_for_validator,
-            is_for_model_validator=is_checked_later and (self.is_for_model_validator or self.shape.reads_its_input),
             must_convert=path in self.attempt.converted,
             label=f"{self.shape.name}.{each.name}",
         )
@@ -99,7 +96,7 @@ class Slot:
 
     def for_member(self, member: Shape) -> Slot:
         """Return a new slot that tries a member of this union. It converts, to see if that fits."""
-        return evolve(self, shape=member, is_for_validator=False, is_for_model_validator=False, must_convert=True)
+        return evolve(self, shape=member, is_for_validator=False, must_convert=True)
 
     def of_field(self, each: ModelField) -> Slot:
         """Return the slot that a field of this model has got."""

@@ -60,6 +60,24 @@ def test_a_call_may_sync_and_close_the_settings(network: Network, program: Progr
     assert (synced, live.current.port, program.records(), caplog.messages) == ([1, 2], 2, [], [])
 
 
+def test_the_first_call_may_call_start_but_other_callers_wait(network: Network, program: Program, caplog) -> None:
+    ports = []
+    may_end = Deferred()
+
+    async def on_change(_shop: Shop) -> None:
+        ports.append((await live.start()).current.port)
+        await may_end
+
+    live = program.kv.settings(Shop, "a/", on_change=on_change)
+    first = network.start(live.start())
+    network.pass_time(0.5)
+    second = network.start(live.start())
+    network.pass_time(0.5)
+    assert (ports, first.called, second.called) == ([1], False, False)
+    may_end.callback(None)
+    assert (network.result(first), network.result(second), caplog.messages) == (live, live, [])
+
+
 def test_closing_cancels_a_call_quietly(network: Network, program: Program, caplog) -> None:
     cancelled = []
     live = program.start(on_change=lambda shop: Deferred(cancelled.append) if shop.port == 2 else None)

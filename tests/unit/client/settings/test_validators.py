@@ -1,7 +1,7 @@
 """What a "before" validator of pydantic gets."""
 
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import date, timedelta
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -152,17 +152,25 @@ def test_a_class_that_checks_no_types_gets_converted_values_despite_an_outer_val
     assert read(Shop, {"pool/size": 1}).pool == Pool(1)
 
 
-def test_a_validator_of_the_whole_model_gets_a_text_only_if_that_cannot_be_converted() -> None:
+def test_a_validator_of_the_whole_model_never_takes_a_misspelt_flag_for_true() -> None:
     class Shop(BaseSettings, env_prefix="SHOP_"):
         debug: bool
-        hosts: list[str]
+        require_login: bool = True
 
         @model_validator(mode="before")
         @classmethod
-        def split(cls, given):
-            return {"debug": bool(given["debug"]), "hosts": given["hosts"].split(",")}
+        def relax(cls, given):
+            return given | {"require_login": not given["debug"]}
 
-    assert dict(read(Shop, {"debug": "false", "hosts": "a,b"})) == {"debug": False, "hosts": ["a", "b"]}
+    assert dict(read(Shop, {"debug": "false"})) == {"debug": False, "require_login": True}
+    assert "expected bool" in refusal(Shop, {"debug": "n"})  # pydantic alone would read False.
+
+
+def test_a_date_without_dashes_is_converted_if_pydantic_cannot_read_it() -> None:
+    class Shop(BaseModel):
+        opens: Annotated[date, BeforeValidator(unchanged)]
+
+    assert read(Shop, {"opens": "20240102"}).opens == date(2024, 1, 2)
 
 
 def test_a_validator_of_a_whole_base_settings_runs_once() -> None:
