@@ -5,17 +5,23 @@ import { $, onClick, showMessage } from "../dom.js";
 import { readAll } from "../keys/following.js";
 import { repeatValueSearch } from "../keys/search.js";
 import { undoRevisions } from "../keys/undo.js";
+import { followFolderSave } from "../services/after-save.js";
 import { keyCount } from "../text.js";
 import { quoted } from "./parts.js";
 
 /** @import { Query } from "./copying.js" */
 /** @import { Pair } from "./parts.js" */
 
+/**
+ * The keys that a revision has written or deleted. Remarks leave out `folder` from their names.
+ * @typedef {{folder: string, keys: string[]}} Changed
+ */
+
 const undoButton = /** @type {HTMLElement} */ ($("pair-undo"));
 
 /**
  * What the undo button takes back.
- * @type {{revision: number, renamed?: Pair}}
+ * @type {{revision: number, renamed?: Pair, changed?: Changed}}
  */
 let last;
 /** @type {(pair: Pair) => void} */
@@ -46,21 +52,23 @@ export function report(level, text) {
  * Reports a copy or a rename.
  * @param {Query} query
  * @param {number} revision
+ * @param {string[]} changedKeys
  * @param {string} warning
  */
-export function showCopied({ source, target, move, keys }, revision, warning) {
+export function showCopied({ source, target, move, keys }, revision, changedKeys, warning) {
   const what = keys ? `${keyCount(keys.length)} from ${quoted(source)}` : quoted(source);
   const done = `${move ? "Renamed" : "Copied"} ${what} to ${quoted(target)}`;
-  return showSaved(done, revision, { warning, renamed: move && { source, target } });
+  const changed = { folder: "", keys: changedKeys };
+  return showSaved(done, revision, { warning, renamed: move && { source, target }, changed });
 }
 
 /**
  * Reports a revision that the user has written, and offers to undo it if that is possible.
  * @param {string} done The start of a sentence, such as "Saved 3 keys".
  * @param {number} revision
- * @param {{warning?: string, renamed?: Pair}} [details]
+ * @param {{warning?: string, renamed?: Pair, changed?: Changed}} [details]
  */
-export async function showSaved(done, revision, { warning = "", renamed } = {}) {
+export async function showSaved(done, revision, { warning = "", renamed, changed } = {}) {
   if (renamed) onRenamed(renamed);
   readAll();
   repeatValueSearch();
@@ -69,8 +77,9 @@ export async function showSaved(done, revision, { warning = "", renamed } = {}) 
   if (warning) sentences.push(warning);
   if (renamed && !isUndoable) sentences.push("To get the old name back, rename again.");
   report(warning ? "warn" : "ok", sentences.join(" "));
-  last = { revision, renamed };
+  last = { revision, renamed, changed };
   undoButton.hidden = !isUndoable;
+  if (changed) followFolderSave(changed.folder, changed.keys, revision);
 }
 
 /** @param {number} revision */
@@ -86,7 +95,7 @@ async function canUndo(revision) {
 
 async function undoLast() {
   if (isUndoing) return;
-  const { revision, renamed } = last;
+  const { revision, renamed, changed } = last;
   // The undo begins by clearing the message. Ours must stay, because it explains the button.
   /** @type {typeof report} */
   const say = (level, text) => {
@@ -94,7 +103,9 @@ async function undoLast() {
   };
   isUndoing = true;
   try {
-    if (!(await undoRevisions([revision], say))) return;
+    const undoneAt = await undoRevisions([revision], say);
+    if (!undoneAt) return;
+    if (changed) followFolderSave(changed.folder, changed.keys, undoneAt);
   } finally {
     isUndoing = false;
   }

@@ -20,6 +20,7 @@ import { knownRecords, knownServices, onServices, readOftenWhile } from "./view.
  * @property {Save} save
  * @property {HTMLElement} message The element that says "Saved".
  * @property {string | null} text The text of that message.
+ * @property {string} [level] The level that the message had at first.
  * @property {Remark[]} remarks
  * @property {boolean} [mayUndo]
  * @property {boolean} [mayDelete] Whether the write may have deleted the key.
@@ -89,7 +90,8 @@ export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUn
 }
 
 /**
- * Follows the save of a folder's table. Call it after the page has reported that save.
+ * Follows the save of a folder's table, a copy, a rename, or the undo of one of these. Call it
+ * after the page has reported that write.
  * @param {string} folder
  * @param {string[]} keys
  * @param {number} revision
@@ -107,7 +109,7 @@ export function followFolderSave(folder, keys, revision) {
  */
 function followed(save, messageId) {
   const message = byId(messageId);
-  return { save, message, text: message.textContent, remarks: [] };
+  return { save, message, text: message.textContent, level: message.dataset.level, remarks: [] };
 }
 
 function isWaiting() {
@@ -125,7 +127,7 @@ function showOutcome(list, each) {
   else if (each.remarks.length > 0) each.remarks = [UNREAD];
   const level = showRemarks(list, each.remarks);
   const isFine = ["ok", "none"].includes(level) && !each.remarks.some(({ isPending }) => isPending);
-  if (each.message.textContent === each.text) each.message.dataset.level = isFine ? "ok" : "none";
+  if (each.level === "ok" && each.message.textContent === each.text) each.message.dataset.level = isFine ? "ok" : "none";
   return level;
 }
 

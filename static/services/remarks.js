@@ -23,7 +23,8 @@ import { labelOf, reasonOf, shortened } from "./wording.js";
  * @typedef {object} Save
  * @property {string[]} keys The keys that were written or deleted.
  * @property {number} revision
- * @property {string} [folder] The prefix of the folder, if the keys were saved in its table.
+ * @property {string} [folder] Set unless one key was saved in its own panel. Remarks then name the
+ *   keys, without this prefix.
  * @property {boolean} [expires] Whether the key has a TTL or a lease, or is a lock.
  */
 
@@ -165,7 +166,8 @@ function refusalText({ name }, what, reason) {
  * @returns {Remark[]}
  */
 function failuresOf(service, save) {
-  const refusals = [...refusalsIn(recordsSince(service, save.revision))];
+  const records = recordsSince(service, save.revision);
+  const refusals = [...refusalsIn(records)];
   const own = refusals.filter(([key]) => save.keys.includes(key));
   if (own.length > 0) {
     return own.map(([key, reason]) => {
@@ -176,7 +178,9 @@ function failuresOf(service, save) {
   if (refusals.length > 0) {
     const others = listOf(refusals.map(([key]) => nameOf(key, save)));
     const text = refusalText(service, others, refusals.length === 1 ? refusals[0][1] : "");
-    return [{ level: "bad", text, detail: "Your change has to wait until that is corrected." }];
+    const isHeldUp = records.some((record) => record.refused_keys.length > 0 && record.revision < save.revision);
+    const detail = isHeldUp ? "Your change has to wait until that is corrected." : "That happened after your change.";
+    return [{ level: "bad", text, detail }];
   }
   const failed = service.instances.filter(({ result, state }) => result === "failed" || state === "down");
   if (failed.length === 0) return [];

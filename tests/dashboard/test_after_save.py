@@ -17,7 +17,7 @@ from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.folder_page import FolderPage
 from tests.dashboard.injections import MARKER, TEXTS
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.pairs_page import apply, open_keys, values_in
+from tests.dashboard.pairs_page import apply, begin, open_keys, preview, values_in
 from tests.dashboard.real_node import TOKEN, send, stored
 from tests.dashboard.services_page import FAILED, publish, publish_on_fakes, record
 from tests.support.cluster import Node
@@ -59,7 +59,7 @@ class Shop:
 
 @pytest.fixture
 def node(shared_node: Node) -> Node:
-    for prefix in ("rollout/", "shop/"):
+    for prefix in ("rollout/", "shop/", "staging/"):
         send(shared_node, "DELETE", f"/kv?prefix={prefix}")
     send(shared_node, "PUT", "/history-rules?prefix=")
     apply(shared_node, "shop/", {"pool": "8", "host": "db-1"})
@@ -145,8 +145,9 @@ async def test_a_folder_names_its_refused_and_unknown_keys(node: Node, browser: 
 
         await page.click("pair-undo")
         await table.keys.answer("yes")
-        await until_remarks(page, element="folder-services")
-        await page.until("document.querySelector('.row-marks:not(:empty)') === null")
+        await until_remarks(page, IS_CURRENT, element="folder-services")
+        await page.until("!document.getElementById('folder-rows').textContent.includes('colour')")
+        assert await row_marks(page) == {}
         assert values_in(node, "shop/") == {"pool": "8", "host": "db-1"}
 
         await page.click("folder-edit")
@@ -154,6 +155,40 @@ async def test_a_folder_names_its_refused_and_unknown_keys(node: Node, browser: 
         await table.save()
         await until_remarks(page, IS_CURRENT, element="folder-services")
         assert await level_of(page, "pair-outcome") == "ok"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_copy_and_a_rename_say_what_the_service_made_of_them(node: Node, browser: Browser) -> None:
+    apply(node, "staging/", {"pool": "many", "host": "db-2"})
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        keys = await begin(browser, node, "copy")
+        page = keys.page
+        await page.click("mode-overwrite")
+        await preview(keys, "shop/")
+        await page.click("pair-write")
+        await until_remarks(page, ["bad", "shop has refused “shop/pool”: expected int"], element="folder-services")
+        assert await level_of(page, "pair-outcome") == "none", "“Copied” is not green"
+        await page.click("pair-undo")
+        await keys.answer("yes")
+        await until_remarks(page, IS_CURRENT, element="folder-services")
+        assert await level_of(page, "pair-outcome") == "ok"
+
+        keys = await begin(browser, node, "rename", "shop/pool")
+        await preview(keys, "staging/size")
+        await keys.page.click("pair-write")
+        await keys.page.until_text("folder-services", "shop has refused “shop/pool”")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_copy_that_skips_a_key_stays_a_warning(node: Node, browser: Browser) -> None:
+    apply(node, "staging/", {"banner": "hello"})
+    send(node, "PUT", "/kv/staging/session?ttl=1h", b"1")
+    publish(node, "shop", "a", record(checked_revision=10**6))
+    keys = await begin(browser, node, "copy")
+    await preview(keys, "shop/")
+    await keys.page.click("pair-write")
+    await until_remarks(keys.page, IS_CURRENT, element="folder-services")
+    assert await level_of(keys.page, "pair-outcome") == "warn"
 
 
 @pytest_twisted.ensureDeferred
@@ -233,6 +268,11 @@ EXAMPLES = [
     (
         shop(BLAMES_POOL | {"refused_keys": ("shop/port",)}),
         ["bad: shop has refused “shop/port”: expected int Your change has to wait until that is corrected."],
+        [],
+    ),
+    (
+        shop(BLAMES_POOL | {"refused_keys": ("shop/port",), "revision": SAVED_AT}),
+        ["bad: shop has refused “shop/port”: expected int That happened after your change."],
         [],
     ),
     (
