@@ -1,6 +1,7 @@
 // The samples of the last five minutes, as columns for plots. Pure functions.
 
 import { LATENCIES, RATES } from "./buckets.js";
+import { columnOf } from "./pauses.js";
 
 export const SPAN_S = 300;
 /** Each node takes its samples at its own times. Two samples describe the same second if they are at most this far apart. */
@@ -56,11 +57,11 @@ export function isCurrent(samples, own) {
 
 /** Returns a column of times and a column per field. */
 export function columns(rows, fields) {
-  return [rows.map(({ at }) => at), ...fields.map((field) => rows.map((row) => row[field] ?? null))];
+  return [rows.map(({ at }) => at), ...fields.map((field) => columnOf(rows, field))];
 }
 
 /** Returns the indexes of values with a gap on both sides. They are drawn as dots, because a line needs two points. */
 export function isolated(column) {
-  const isEmpty = (value) => value === null || value === undefined;
-  return column.flatMap((value, row) => (!isEmpty(value) && isEmpty(column[row - 1]) && isEmpty(column[row + 1]) ? [row] : []));
+  const isGap = (row) => row < 0 || row >= column.length || column[row] === null;
+  return column.flatMap((_value, row) => (!isGap(row) && isGap(row - 1) && isGap(row + 1) ? [row] : []));
 }

@@ -144,6 +144,25 @@ async def test_a_point_has_the_mean_rate_and_the_highest_latency_of_five_seconds
 
 
 @pytest_twisted.ensureDeferred
+async def test_latency_continues_through_a_short_pause_but_not_through_an_outage(
+    browser: Browser, nodes: FakeNodes
+) -> None:
+    rows = samples(1000, *[0] * 100) + samples(1105, *[0] * 195)
+    for row in rows:
+        if row["at"] in (1080, 1090, 1100, 1110, 1120, 1160, 1170):
+            row["put_p50_ms"] = 8
+    page = await plot_samples(browser, nodes, rows, width=1280)
+    is_painted = """(at) => {
+        const {ctx, valToPos} = charts[1];
+        const {data} = ctx.getImageData(Math.round(valToPos(at, "x", true)), Math.round(valToPos(8, "y", true)) - 2, 1, 5);
+        return data.some((alpha, index) => index % 4 === 3 && alpha > 0);
+    }"""
+    painted = await page.evaluate(f"[1085, 1095, 1105, 1115, 1140, 1165].map({is_painted})")
+    assert painted == [True, True, False, True, False, True]
+    assert await page.evaluate("charts[1].series[1].points.filter(charts[1], 1, false)") == [], "no value is a dot"
+
+
+@pytest_twisted.ensureDeferred
 async def test_an_outage_stays_a_gap_even_within_one_bucket(browser: Browser, nodes: FakeNodes) -> None:
     page = await plot_samples(browser, nodes, samples(1000, *[2] * 6) + samples(1008, *[8] * 7))
     times, reads, *_ = await page.evaluate("charts[0].data")
