@@ -18,8 +18,8 @@ from collections.abc import Callable
 
 from minicloud.cli.display import output
 from minicloud.cli.options import FENCE_VARIABLE, share_a_server
+from minicloud.client_config.connection import ChosenCluster
 from minicloud.common.text import printable
-from minicloud.inputs.connection import ChosenCluster
 
 ORIGIN_VARIABLE = "CLOUDCTL_FENCE_ORIGIN"
 """The environment variable that says where a fence comes from. Its value is a JSON object with the

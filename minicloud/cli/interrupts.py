@@ -64,7 +64,7 @@ def die() -> None:
     """
     if sys.platform == "win32":
         return
-    from minicloud.common.background_writer import wait_for_last_lines
+    from minicloud.common.system.background_writer import wait_for_last_lines
 
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     for stream in filter(None, (sys.stdout, sys.stderr)):

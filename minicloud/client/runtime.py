@@ -11,10 +11,10 @@ from random import Random, SystemRandom
 
 from attrs import field, frozen
 
-from minicloud.client.holders import Holders
-from minicloud.client.lookups import Resolver, resolve_in_thread
-from minicloud.client.series import IdleSeries
-from minicloud.common.clock import monotonic
+from minicloud.client.dns import Resolver, resolve_in_thread
+from minicloud.client.idempotency_keys import IdleSeries
+from minicloud.client.lock_registry import Holders
+from minicloud.common.system.clock import monotonic
 
 ID_BYTES = 16
 """Size of a random id. A UUID has the same size, so collisions are just as unlikely."""

@@ -21,7 +21,7 @@ from msgspec.structs import astuple
 
 from minicloud.kv.history.versions import Version
 from minicloud.kv.leases import Delay, Lease
-from minicloud.kv.queues import Waiter
+from minicloud.kv.lock_queues import Waiter
 from minicloud.kv.records import ExtraRecord, Record
 from minicloud.kv.tokens import Token
 from minicloud.kv.views import FrozenView, SavedPart

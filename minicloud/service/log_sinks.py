@@ -1,11 +1,11 @@
-"""The node's log file. ``common.background_writer`` writes the log to a terminal or a pipe."""
+"""The node's log file. ``common.system.background_writer`` writes the log to a terminal or a pipe."""
 
 from __future__ import annotations
 
 from twisted.python.logfile import LogFile
 
-from minicloud.common.background_writer import TextSink
-from minicloud.common.stopwatch import Stopwatch
+from minicloud.common.system.background_writer import TextSink
+from minicloud.common.system.stopwatch import Stopwatch
 
 
 class PatientLogFile(LogFile):

@@ -1,7 +1,7 @@
 """A node's data on disk: its identity, its term and vote, its log, and its snapshots.
 
 :class:`~minicloud.storage.storage.Storage` is the interface of this package. It reaches the disk only through
-:class:`~minicloud.storage.files.Files`, so that tests can simulate a disk that fails or loses power.
+:class:`~minicloud.storage.fs.files.Files`, so that tests can simulate a disk that fails or loses power.
 
 The data folder::
 
@@ -21,7 +21,7 @@ Four rules make a crash harmless at any moment:
 - Every record has a checksum over its bytes *and its position*, so a record that the disk wrote to the wrong place is
   detected.
 - Each log record stores how much of its segment was already synced. A restart uses this number to tell damage from a torn
-  write: see :mod:`minicloud.storage.segment`.
+  write: see :mod:`minicloud.storage.wal.segment`.
 - An old file is removed only once its replacement is durable. Log segments are removed in order,
   the oldest first.
 """

@@ -6,9 +6,9 @@ import json
 
 from minicloud.raft.entries import HardState
 from minicloud.storage.errors import Damaged
-from minicloud.storage.files import Files, read_all
 from minicloud.storage.frames import only_payload, with_one_frame
-from minicloud.storage.whole_files import replace_whole
+from minicloud.storage.fs.atomic_files import replace_whole
+from minicloud.storage.fs.files import Files, read_all
 
 HARD_STATE_FILE = "hard_state"
 _KIND = "hardstate"

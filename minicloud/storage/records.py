@@ -15,9 +15,9 @@ import msgspec
 from msgspec import Raw, Struct
 
 from minicloud.storage.errors import Damaged
-from minicloud.storage.files import Files, read_all
 from minicloud.storage.frames import only_payload, with_one_frame
-from minicloud.storage.whole_files import replace_whole
+from minicloud.storage.fs.atomic_files import replace_whole
+from minicloud.storage.fs.files import Files, read_all
 
 RECORD_SUFFIX = ".record"
 _KIND = "record"

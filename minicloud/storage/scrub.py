@@ -7,12 +7,12 @@ from collections.abc import Generator
 from contextlib import closing
 
 from minicloud.storage.errors import Damaged, UnsupportedFormat
-from minicloud.storage.files import Files
-from minicloud.storage.garbage import Garbage
-from minicloud.storage.log import Log
-from minicloud.storage.segment import Segment, SegmentChecker
+from minicloud.storage.fs.files import Files
+from minicloud.storage.fs.garbage import Garbage
 from minicloud.storage.snapshot_format import SnapshotParser
 from minicloud.storage.snapshots import DurableSnapshot, SnapshotFolder
+from minicloud.storage.wal.log import Log
+from minicloud.storage.wal.segment import Segment, SegmentChecker
 
 STEP_BYTES = 64 * 1024
 """How much is read in one step. Checking that many bytes of small records takes a millisecond."""

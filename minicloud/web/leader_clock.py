@@ -10,7 +10,7 @@ from __future__ import annotations
 from email.utils import parsedate_to_datetime
 
 from minicloud.http.limits import CHECK_INTERVAL_S
-from minicloud.http.outgoing.asking import MAX_DOCUMENT_BYTES
+from minicloud.http.outgoing.fetch import MAX_DOCUMENT_BYTES
 from minicloud.http.outgoing.sender import RequestFailed
 from minicloud.http.problems import Code
 from minicloud.node.errors import NotLeader, where_to_retry

@@ -21,9 +21,9 @@ from tests.bench.load import KEY, VALUE
 from tests.bench.locks import LOCK, Lock, contend_for
 from tests.bench.peers import Etcd, etcd_in
 from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row, rate_columns
+from tests.interop.relay import Relay
 from tests.support.cluster import NAMES
 from tests.support.ports import free_ports
-from tests.tools.relay import Relay
 
 ROUND_TRIP_S = 0.020
 

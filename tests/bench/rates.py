@@ -10,7 +10,7 @@ import socket
 from collections.abc import Iterator
 from functools import partial
 
-from minicloud.service.open_files import allowance
+from minicloud.service.runtime.open_files import allowance
 from tests.bench.load import KEY, PREFIX, VALUE, LoadResult, wrk
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in, load_as_consul
 from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row, rate_columns

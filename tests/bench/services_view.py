@@ -14,7 +14,7 @@ from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import react
 
 from tests.bench.services import INSTANCES, SERVICES
-from tests.dashboard.browser import Browser, find_browser
+from tests.dashboard.support.browser import Browser, find_browser
 
 HAS_ALL_ROWS = f"document.querySelectorAll('#services tbody tr').length === {SERVICES * INSTANCES}"
 AFTER_NEXT_FRAME_MS = "new Promise((done) => requestAnimationFrame(() => setTimeout(() => done(performance.now()))))"

@@ -8,7 +8,7 @@ from tests.bench.small_node import MEMORY_BYTES
 COMMAND = (sys.executable, "-m", __spec__.name, "minicloud")
 
 if __name__ == "__main__":
-    from minicloud.service import memory_limit
+    from minicloud.service.runtime import memory_limit
 
     memory_limit.memory_limit = lambda: MEMORY_BYTES
     runpy.run_module("tests.bench.timed_node", run_name="__main__")

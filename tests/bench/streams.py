@@ -12,7 +12,7 @@ from functools import partial
 from statistics import median_low
 
 from minicloud.common.latencies import percentile
-from minicloud.service.open_files import _raised_limit
+from minicloud.service.runtime.open_files import _raised_limit
 from tests.bench.load import VALUE, LoadResult
 from tests.bench.run import BenchmarkRun, Minicloud, cost_cells, print_head, print_row, rate_columns
 

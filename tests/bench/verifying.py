@@ -8,7 +8,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 from statistics import median
 
-from minicloud.storage.whole_files import TEMPORARY_SUFFIX
+from minicloud.storage.fs.atomic_files import TEMPORARY_SUFFIX
 from tests.bench.load import KEY, PREFIX, VALUE
 from tests.bench.run import BenchmarkRun, Minicloud, print_head, print_row
 from tests.support.cluster import wait_for

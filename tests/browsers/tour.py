@@ -13,9 +13,9 @@ import pytest
 from selenium.webdriver import Keys
 
 from tests.browsers.drivers import ENGINES, Window, start
-from tests.dashboard.pairs_page import SHOP, STAGING, values_in, with_two_folders
-from tests.dashboard.real_node import TOKEN, node_with_token
-from tests.dashboard.services_page import FAILED, publish, record
+from tests.dashboard.support.pairs_page import SHOP, STAGING, values_in, with_two_folders
+from tests.dashboard.support.real_node import TOKEN, node_with_token
+from tests.dashboard.support.services_page import FAILED, publish, record
 from tests.support.cluster import Node
 from tests.support.processes import set_frozen
 

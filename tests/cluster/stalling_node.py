@@ -12,7 +12,7 @@ from pathlib import Path
 from twisted.scripts.twistd import run
 
 from minicloud.http.turns import TurnBudget
-from minicloud.storage import real_files
+from minicloud.storage.fs import real_files
 from minicloud.storage.storage import Storage
 
 ORDER = Path(f"stall-{os.getpid()}")

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from attrs import frozen
 
+from tests.interop.relay import Relay
 from tests.support.cluster import HELD_TTL_S, Node, wait_for
 from tests.support.processes import CLOUDCTL, PYTHON_M_CLOUDCTL, START_LIMIT_S, begin, run, send_signal
-from tests.tools.relay import Relay
 
 pytestmark = pytest.mark.skipif(
     sys.platform not in ("linux", "win32"), reason="other systems know only the job's group"

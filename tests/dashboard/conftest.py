@@ -7,11 +7,11 @@ from twisted.internet import reactor
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.interfaces import IListeningPort
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.browser_fixture import running_browser  # noqa: F401 - a fixture
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.proxy import Proxy
-from tests.dashboard.real_node import node_with_token
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.browser_fixture import running_browser  # noqa: F401 - a fixture
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.proxy import Proxy
+from tests.dashboard.support.real_node import node_with_token
 from tests.support.cluster import Cluster, Node, cluster_in
 
 

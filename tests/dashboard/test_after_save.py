@@ -11,15 +11,15 @@ import pytest_twisted
 
 from minicloud import Client
 from minicloud.client.settings.records import InstanceState
-from tests.dashboard.accessibility import AccessibilityTree
-from tests.dashboard.browser import SHIFT, Browser, Page
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.folder_page import FolderPage
-from tests.dashboard.injections import MARKER, TEXTS
-from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.pairs_page import apply, begin, open_keys, preview, values_in
-from tests.dashboard.real_node import TOKEN, send, stored
-from tests.dashboard.services_page import FAILED, publish, publish_on_fakes, record
+from tests.dashboard.support.accessibility import AccessibilityTree
+from tests.dashboard.support.browser import SHIFT, Browser, Page
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.folder_page import FolderPage
+from tests.dashboard.support.injections import MARKER, TEXTS
+from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.support.pairs_page import apply, begin, open_keys, preview, values_in
+from tests.dashboard.support.real_node import TOKEN, send, stored
+from tests.dashboard.support.services_page import FAILED, publish, publish_on_fakes, record
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns

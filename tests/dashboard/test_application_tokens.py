@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.keys_page import FOLLOWING, ROWS, KeysPage
-from tests.dashboard.real_cluster import dashboard_url
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.keys_page import FOLLOWING, ROWS, KeysPage
+from tests.dashboard.support.real_cluster import dashboard_url
 from tests.support.cluster import Cluster, cluster_in
 
 pytestmark = pytest.mark.takes_turns

@@ -6,11 +6,11 @@ from collections.abc import Callable
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.cluster_page import LIVE
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.proxy import Proxy
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.cluster_page import LIVE
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.support.proxy import Proxy
 
 pytestmark = pytest.mark.takes_turns
 

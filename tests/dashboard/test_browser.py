@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser, BrowserEnded, find_browser
+from tests.dashboard.support.browser import Browser, BrowserEnded, find_browser
 from tests.support.threaded_server import Reply, ThreadedServer
 
 

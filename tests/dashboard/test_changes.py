@@ -10,10 +10,10 @@ from urllib.parse import quote
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser, Page
-from tests.dashboard.held_responses import Requests
-from tests.dashboard.keys_page import KeysPage
-from tests.dashboard.real_node import (
+from tests.dashboard.support.browser import Browser, Page
+from tests.dashboard.support.held_responses import Requests
+from tests.dashboard.support.keys_page import KeysPage
+from tests.dashboard.support.real_node import (
     MARKUP,
     TOKEN,
     labelled,

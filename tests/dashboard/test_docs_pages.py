@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.real_node import node_with_token
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.real_node import node_with_token
 from tests.support import document
 
 

@@ -9,10 +9,10 @@ import pytest_twisted
 
 from minicloud.web.pages.docs import Docs
 from minicloud.web.routes import pages
-from tests.dashboard.browser import Browser, Page
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.proxy import Proxy
-from tests.dashboard.readability import assert_readable
+from tests.dashboard.support.browser import Browser, Page
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.proxy import Proxy
+from tests.dashboard.support.readability import assert_readable
 
 pytestmark = pytest.mark.takes_turns
 

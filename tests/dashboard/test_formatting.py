@@ -2,8 +2,8 @@
 
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.fake_nodes import FakeNodes
 
 DASH = "\u2013"
 

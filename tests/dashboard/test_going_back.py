@@ -7,11 +7,11 @@ import json
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.folder_page import FolderPage
-from tests.dashboard.keys_page import KeysPage
-from tests.dashboard.pairs_page import open_keys, values_in
-from tests.dashboard.real_node import MARKUP, TOKEN, new_token, send
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.folder_page import FolderPage
+from tests.dashboard.support.keys_page import KeysPage
+from tests.dashboard.support.pairs_page import open_keys, values_in
+from tests.dashboard.support.real_node import MARKUP, TOKEN, new_token, send
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns

@@ -3,9 +3,9 @@
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import GONE, Browser
-from tests.dashboard.cluster_page import STALE, open_cluster
-from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.support.browser import GONE, Browser
+from tests.dashboard.support.cluster_page import STALE, open_cluster
+from tests.dashboard.support.fake_nodes import FakeNodes
 
 pytestmark = pytest.mark.takes_turns
 

@@ -7,12 +7,12 @@ from uuid import uuid4
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.folder_page import FolderPage
-from tests.dashboard.keys_page import KeysPage
-from tests.dashboard.pairs_page import apply, open_keys, preview
-from tests.dashboard.real_node import new_token, open_view, send
-from tests.dashboard.services_page import FAILED, ServicesPage, publish, record
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.folder_page import FolderPage
+from tests.dashboard.support.keys_page import KeysPage
+from tests.dashboard.support.pairs_page import apply, open_keys, preview
+from tests.dashboard.support.real_node import new_token, open_view, send
+from tests.dashboard.support.services_page import FAILED, ServicesPage, publish, record
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns

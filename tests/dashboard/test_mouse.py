@@ -3,7 +3,7 @@
 import pytest
 import pytest_twisted
 
-from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.support.keys_page import KeysPage
 
 pytestmark = pytest.mark.takes_turns
 

@@ -7,13 +7,13 @@ import pytest_twisted
 from attrs import evolve
 
 from minicloud.raft.configuration import Configuration, Suffrage
-from tests.dashboard.browser import GONE, Browser, Page
-from tests.dashboard.cluster_page import CONFIRMING, STALE, click_on_card, open_cluster, submit_node
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.held_responses import Requests
-from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.real_node import open_view, send
-from tests.dashboard.simulated_page import SimulatedPage
+from tests.dashboard.support.browser import GONE, Browser, Page
+from tests.dashboard.support.cluster_page import CONFIRMING, STALE, click_on_card, open_cluster, submit_node
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.held_responses import Requests
+from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.support.real_node import open_view, send
+from tests.dashboard.support.simulated_page import SimulatedPage
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns

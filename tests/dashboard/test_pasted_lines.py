@@ -8,12 +8,12 @@ import json
 import pytest
 import pytest_twisted
 
-from minicloud.inputs.env_text import assignments
-from tests.dashboard.browser import CTRL, Browser, Page
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.folder_page import FolderPage
-from tests.dashboard.pairs_page import apply, open_keys, values_in
-from tests.dashboard.real_node import MARKUP, send
+from minicloud.parsing.env_text import assignments
+from tests.dashboard.support.browser import CTRL, Browser, Page
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.folder_page import FolderPage
+from tests.dashboard.support.pairs_page import apply, open_keys, values_in
+from tests.dashboard.support.real_node import MARKUP, send
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns

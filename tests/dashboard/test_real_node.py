@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import GONE, Browser
-from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.support.browser import GONE, Browser
+from tests.dashboard.support.keys_page import KeysPage
 from tests.support.cluster import Node, nodes_in
 from tests.support.load_warnings import BANNER_TITLE
 

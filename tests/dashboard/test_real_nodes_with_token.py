@@ -12,12 +12,12 @@ import pytest
 import pytest_twisted
 from twisted.internet import reactor
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.cluster_page import LIVE
-from tests.dashboard.injections import MARKER, VALUES
-from tests.dashboard.keys_page import KeysPage
-from tests.dashboard.proxy import Proxy
-from tests.dashboard.real_cluster import dashboard_url
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.cluster_page import LIVE
+from tests.dashboard.support.injections import MARKER, VALUES
+from tests.dashboard.support.keys_page import KeysPage
+from tests.dashboard.support.proxy import Proxy
+from tests.dashboard.support.real_cluster import dashboard_url
 from tests.support.cluster import Cluster, cluster_in
 
 pytestmark = pytest.mark.takes_turns

@@ -5,10 +5,10 @@ from collections.abc import Callable
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser, Page
-from tests.dashboard.cluster_page import LIVE, STALE
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.proxy import Proxy
+from tests.dashboard.support.browser import Browser, Page
+from tests.dashboard.support.cluster_page import LIVE, STALE
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.proxy import Proxy
 
 pytestmark = pytest.mark.takes_turns
 

@@ -5,14 +5,14 @@ from collections.abc import Callable, Iterator
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.held_responses import Requests
-from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.overflow import overflowing
-from tests.dashboard.pairs_page import with_two_folders
-from tests.dashboard.readability import assert_readable
-from tests.dashboard.real_node import TOKEN, new_token, node_with_token, open_view, send, stored
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.held_responses import Requests
+from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.support.overflow import overflowing
+from tests.dashboard.support.pairs_page import with_two_folders
+from tests.dashboard.support.readability import assert_readable
+from tests.dashboard.support.real_node import TOKEN, new_token, node_with_token, open_view, send, stored
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns

@@ -8,10 +8,10 @@ from minicloud.http.messages import problem_response
 from minicloud.http.problems import Code
 from minicloud.node import errors
 from minicloud.web.limits import FORWARD_MARGIN_S
-from tests.dashboard.browser import GONE, Browser, Page
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.held_responses import HeldCall
-from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.support.browser import GONE, Browser, Page
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.held_responses import HeldCall
+from tests.dashboard.support.keys_page import KeysPage
 
 OUTCOME_UNKNOWN = {
     "new api.NoResponse('The node did not respond.')": True,

@@ -9,9 +9,9 @@ import pytest_twisted
 from attrs import evolve
 
 from minicloud.raft.configuration import Configuration
-from tests.dashboard.browser import GONE, Browser, Page
-from tests.dashboard.cluster_page import LIVE, STALE, hide
-from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.support.browser import GONE, Browser, Page
+from tests.dashboard.support.cluster_page import LIVE, STALE, hide
+from tests.dashboard.support.fake_nodes import FakeNodes
 
 pytestmark = pytest.mark.takes_turns
 

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.cluster_page import STALE, hide
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.simulated_page import SimulatedPage
-from tests.dashboard.stopwatch import LIMIT_MS, TIMEOUT_MS
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.cluster_page import STALE, hide
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.simulated_page import SimulatedPage
+from tests.dashboard.support.stopwatch import LIMIT_MS, TIMEOUT_MS
 
 pytestmark = pytest.mark.takes_turns
 

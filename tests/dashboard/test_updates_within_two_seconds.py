@@ -12,12 +12,12 @@ from attrs import evolve
 
 from minicloud.raft.configuration import Configuration
 from minicloud.web.limits import CHECK_INTERVAL_S, CLUSTER_INTERVAL_S
-from tests.dashboard.browser import Browser
-from tests.dashboard.cluster_page import LIVE
-from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.proxy import Proxy
-from tests.dashboard.simulated_page import SimulatedPage
-from tests.dashboard.stopwatch import LIMIT_MS, TIMEOUT_MS, assert_shown_in_time
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.cluster_page import LIVE
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.proxy import Proxy
+from tests.dashboard.support.simulated_page import SimulatedPage
+from tests.dashboard.support.stopwatch import LIMIT_MS, TIMEOUT_MS, assert_shown_in_time
 
 pytestmark = pytest.mark.takes_turns
 

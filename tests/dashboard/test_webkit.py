@@ -5,8 +5,8 @@ import re
 import pytest
 import pytest_twisted
 
-from tests.dashboard.browser import Browser
-from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.fake_nodes import FakeNodes
 from tests.support.processes import TOP
 
 STATIC = TOP / "static"

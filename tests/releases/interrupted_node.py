@@ -16,7 +16,7 @@ def replace(owner: object, name: str, value: object) -> None:
 
 def hold_back_later_steps() -> None:
     from minicloud.http.problems import Code
-    from minicloud.node.stamps import Stamps
+    from minicloud.node.writes.timestamps import Stamps
     from minicloud.web.routes import retention
 
     def refuse() -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from minicloud.verdict import ClusterHealth, Observed
-from minicloud.verdict.causes import LeaderChange, leader_changes
+from minicloud.health import ClusterHealth, Observed
+from minicloud.health.causes import LeaderChange, leader_changes
 from tests.sim.limits import limited
 from tests.sim.plan import Plan
 from tests.sim.run import Run

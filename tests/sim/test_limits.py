@@ -2,7 +2,7 @@
 
 import sys
 
-from minicloud.identity import meetings
+from minicloud.clustering import foreign_contacts
 from minicloud.kv import ordered
 from minicloud.kv.history import plans
 from minicloud.node.snapshots import clean_ups
@@ -31,9 +31,9 @@ def test_a_limit_reaches_the_modules_that_have_imported_it():
 
 
 def test_another_constant_of_the_same_name_stays():
-    usual_s = meetings.FORGET_S
+    usual_s = foreign_contacts.FORGET_S
     with limited(SMALLEST):
-        assert (0.3, usual_s) == (clean_ups.FORGET_S, meetings.FORGET_S)
+        assert (0.3, usual_s) == (clean_ups.FORGET_S, foreign_contacts.FORGET_S)
 
 
 def test_all_constants_are_as_before_after_a_run():

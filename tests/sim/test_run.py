@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from minicloud.kv.commands import Put, PutMany
-from minicloud.kv.watch_buffer import Position, WatchedKeys
+from minicloud.kv.watch.buffer import Position, WatchedKeys
 from minicloud.node.node import Node
 from tests.sim.faults import FAULTS
 from tests.sim.invariants.log_matching import LogMatching

@@ -11,7 +11,7 @@ from random import Random
 
 from minicloud.kv.commands import Acquire, Delete, Fence
 from minicloud.kv.outcomes import Acquired
-from minicloud.node import waiters
+from minicloud.node import lock_waiters
 from tests.sim.plan import Plan, Request
 from tests.sim.scripted import ScriptedClient
 
@@ -45,7 +45,7 @@ class HangUpClient(ScriptedClient):
         await self._pause(self._random.uniform(*HANGS_UP_S))
         self._clients.hang_up(waiting)
         if waiting.status != "done":  # It asks again, before or after the leader's release.
-            await self._pause(self._random.uniform(0, 2 * (waiters.GRACE_S + waiters.REVIEW_S)))
+            await self._pause(self._random.uniform(0, 2 * (lock_waiters.GRACE_S + lock_waiters.REVIEW_S)))
             await self._propose(self._acquire("waiter"))
 
     def _acquire(self, ticket: str) -> Acquire:

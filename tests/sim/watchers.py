@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from attrs import define, field
 
 from minicloud.kv.records import Change
-from minicloud.kv.watch_buffer import Position, WatchedKeys
+from minicloud.kv.watch.buffer import Position, WatchedKeys
 from minicloud.node.errors import ChangesCompacted, NodeError
 from tests.sim.clients import read_barrier
 from tests.sim.history_model import covers

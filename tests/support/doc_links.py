@@ -7,7 +7,7 @@ from html import unescape
 from pathlib import Path
 from urllib.parse import unquote, urljoin, urlsplit
 
-from minicloud.verdict import GUIDES
+from minicloud.health import GUIDES
 from tests.support.processes import TOP
 
 

@@ -9,7 +9,7 @@ import msgspec
 from werkzeug.exceptions import HTTPException
 
 from minicloud.web.app import Site
-from minicloud.web.openapi import Description
+from minicloud.web.pages.openapi import Description
 from minicloud.web.routing import Access, RouteTable
 
 ROUTES = RouteTable(Site.app)

@@ -5,7 +5,7 @@ from contextlib import closing
 from msgspec.structs import replace
 
 from minicloud.kv.commands import Command
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from tests.support.cluster import Cluster
 

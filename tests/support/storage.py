@@ -9,7 +9,7 @@ from random import Random
 from minicloud.kv.commands import Put
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, SnapshotMeta
-from minicloud.storage.files import Files
+from minicloud.storage.fs.files import Files
 from minicloud.storage.storage import Storage
 from minicloud.wire.entries import CommandEntry
 from tests.support.memory_files import MachineStopped, MemoryFiles

@@ -1,1 +1,1 @@
-from tests.dashboard.browser_fixture import running_browser  # noqa: F401 - a fixture
+from tests.dashboard.support.browser_fixture import running_browser  # noqa: F401 - a fixture

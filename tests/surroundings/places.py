@@ -11,7 +11,7 @@ from pathlib import Path
 from attrs import evolve, field, frozen
 
 from minicloud import Client
-from minicloud.inputs.client_folder import ClientFolder, read_client_folder
+from minicloud.client_config.client_folder import ClientFolder, read_client_folder
 from tests.shipped.guides.nginx import running_nginx
 from tests.shipped.guides.session import TOKEN
 from tests.support.cloudctl_cluster import CloudctlCluster

@@ -7,11 +7,11 @@ import pytest_twisted
 from twisted.internet.defer import ensureDeferred
 
 from minicloud.client import LockLost
-from tests.dashboard.browser import Browser
-from tests.dashboard.cluster_page import LIVE
-from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.real_node import labelled, until_diff
-from tests.dashboard.services_page import FAILED, ServicesPage, record, record_key
+from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.cluster_page import LIVE
+from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.support.real_node import labelled, until_diff
+from tests.dashboard.support.services_page import FAILED, ServicesPage, record, record_key
 from tests.surroundings.places import SURROUNDINGS, Place, two_clusters_by_options
 
 pytestmark = [pytest.mark.thorough, pytest.mark.sampled("place"), pytest.mark.xdist_group("dashboard")]

@@ -10,9 +10,9 @@ import os
 
 from minicloud.backups.format import read_object
 from minicloud.cli.display.output import write_message
-from minicloud.common.held_files import when_released
+from minicloud.common.system.held_files import when_released
 from minicloud.common.text import printable
-from minicloud.inputs.text import BadInput, TextFile
+from minicloud.parsing.text import BadInput, TextFile
 
 
 def keep_good_backup(new_file: str, old_file: str) -> None:

@@ -10,7 +10,7 @@ import msgspec
 
 from minicloud.cli.formats.import_files import PROGRESS_KEYS, Entries, check_limits
 from minicloud.common.durations import format_ttl
-from minicloud.inputs.entries import ImportedKey
+from minicloud.parsing.entries import ImportedKey
 
 _encode = msgspec.json.Encoder().encode
 

@@ -35,7 +35,7 @@ from attrs import Factory, define
 from minicloud.cli.display.output import write_message
 from minicloud.cli.formats.files import open_output
 from minicloud.cli.provisioning.private_folders import IGNORE_ALL, IGNORE_FILE
-from minicloud.common.held_files import when_released
+from minicloud.common.system.held_files import when_released
 
 STAGING_PREFIX = ".init-"
 

@@ -12,7 +12,7 @@ from attrs import define, evolve, field
 
 from minicloud.client.errors import ClientError, ErrorResponse, LockLost, OutcomeUnknown, ProblemDetails, Unavailable
 from minicloud.client.results import ImportResult
-from minicloud.inputs.text import encoding_of
+from minicloud.parsing.text import encoding_of
 
 MAX_PART_BYTES = 1_000_000
 """The maximum size of one request, unless a single line is longer. By default, nginx refuses a body

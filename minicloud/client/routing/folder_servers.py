@@ -28,7 +28,7 @@ from minicloud.client.routing.server_order import ServerOrder
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.client.routing.tokens import TokenPolicy
 from minicloud.client.transports.interface import Signal, Transport
-from minicloud.inputs.connection import is_https
+from minicloud.client_config.connection import is_https
 
 SETTLE_S = 2.0
 """The least time between two reads of the folder, in seconds. It is long enough to copy three

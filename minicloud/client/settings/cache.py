@@ -14,9 +14,9 @@ from threading import Lock
 
 import msgspec
 
-from minicloud.client.prefix_reader import PrefixState
 from minicloud.client.servers import parse_servers
-from minicloud.common.private_files import replace_private
+from minicloud.client.settings.prefix_reader import PrefixState
+from minicloud.common.system.private_files import replace_private
 
 _FORMAT = "minicloud-settings-cache"
 

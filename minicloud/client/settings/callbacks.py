@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from minicloud.client.forks import check_process
+from minicloud.client.guards.forks import check_process
 from minicloud.client.transports.interface import Transport
 
 if TYPE_CHECKING:

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, ClassVar, Generic, Self, TypeVar
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.arguments import FilePath, plain_text, seconds_to_wait
 from minicloud.client.errors import ClientClosed, ClientError
-from minicloud.client.forks import Forked
-from minicloud.client.guesses import names_its_keywords
+from minicloud.client.guards.did_you_mean import names_its_keywords
+from minicloud.client.guards.forks import Forked
+from minicloud.client.guards.misuse_warnings import warn_if_threads_are_off
 from minicloud.client.mirrors import CATCH_UP_S
-from minicloud.client.mistakes import warn_if_threads_are_off
 from minicloud.client.settings.callbacks import ChangeCallback
 from minicloud.client.transports.interface import Signal, run
 from minicloud.common.services import check_service_name
@@ -53,7 +53,7 @@ class _LiveSettings(ABC, Generic[T]):
         refuse_unknown: bool = False,
         on_change: Callable[[T], object] | None = None,
     ) -> None:
-        from minicloud.client.settings.shapes import shape_of_model
+        from minicloud.client.settings.binding.model_types import shape_of_model
 
         self._keys = keys
         self._transport = keys._transport
@@ -193,7 +193,7 @@ class _LiveSettings(ABC, Generic[T]):
     async def _start_follower(self) -> None:
         from minicloud.client.settings.cache import SettingsCache
         from minicloud.client.settings.following import Follower
-        from minicloud.client.settings.keeping import Keeper
+        from minicloud.client.settings.last_good import Keeper
 
         cache = None
         if self._cache_file is not None:

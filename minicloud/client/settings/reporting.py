@@ -20,8 +20,8 @@ from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientError
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.client.settings import records
-from minicloud.client.settings.faults import list_keys
-from minicloud.client.settings.keeping import Status
+from minicloud.client.settings.binding.faults import list_keys
+from minicloud.client.settings.last_good import Status
 from minicloud.client.settings.records import InstanceRecord, InstanceState
 from minicloud.client.transports.interface import Signal
 from minicloud.common.services import lock_of

@@ -8,9 +8,9 @@ from math import inf
 
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientError
-from minicloud.client.prefix_reader import PermanentKeys, PrefixState, events_of
 from minicloud.client.results import WatchEvent
 from minicloud.client.routing.timeouts import LONGEST_PAUSE_S
+from minicloud.client.settings.prefix_reader import PermanentKeys, PrefixState, events_of
 from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal
 

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from functools import partial
 
 from minicloud.common.status import CROWDED_SHARE, PlacesDocument
-from minicloud.kv import leases, queues
+from minicloud.kv import leases, lock_queues
 from minicloud.kv.commands import Acquire, Command, GrantLease, IdempotentRequest
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.owners import Owners
@@ -87,7 +87,7 @@ class FairShare:
         if not asked_by_owner and store.has_turn(command.key, command.ticket):
             return None  # it gets the lock without waiting
         held = store.queues.counts[command.owner] + asked_by_owner
-        if has_its_share(held, len(store.queues) + self._asked_waiters.total(), queues.MAX_WAITERS):
+        if has_its_share(held, len(store.queues) + self._asked_waiters.total(), lock_queues.MAX_WAITERS):
             return ShareTaken(held, "places in the queues of locks")
         return None
 
@@ -120,7 +120,7 @@ def capacities_of(store: Store, limit_bytes: int) -> dict[str, PlacesDocument]:
         most_leases = min(most_leases, max(1, fitting_leases))
     return {
         "leases": _capacity(store, len(store.leases), most_leases, store.leases.counts),
-        "lock_waiters": _capacity(store, len(store.queues), queues.MAX_WAITERS, store.queues.counts),
+        "lock_waiters": _capacity(store, len(store.queues), lock_queues.MAX_WAITERS, store.queues.counts),
     }
 
 

@@ -8,7 +8,7 @@ from minicloud.http.messages import Response, json_response
 from minicloud.http.problems import Code
 from minicloud.node.errors import NodeStopping
 from minicloud.web.event_stream import EVENTS_TYPE
-from minicloud.web.events.gathering import POLLED_BY
+from minicloud.web.events.member_stats import POLLED_BY
 from minicloud.web.events.stream import EventsOptions
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route

@@ -11,10 +11,10 @@ from minicloud.http.messages import Response, json_response
 from minicloud.http.problems import Code
 from minicloud.web.options import FLAG, ClusterOptions, option
 from minicloud.web.problems import CHANGE_PROBLEMS
-from minicloud.web.proposing import catch_up_as_leader, on_leader
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
+from minicloud.web.writing.proposing import catch_up_as_leader, on_leader
 
 
 @frozen

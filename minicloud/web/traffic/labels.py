@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from urllib.parse import unquote
 
+from minicloud.common.json_lines import MAX_INT
 from minicloud.common.keys import MAX_KEY_BYTES
-from minicloud.common.lines import MAX_INT
 from minicloud.http.counts import METHOD_LABELS, OTHER_METHOD
 from minicloud.http.messages import UNMATCHED, Request
 from minicloud.node.node import Node

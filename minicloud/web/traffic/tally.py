@@ -17,9 +17,9 @@ from minicloud.common.limits import MAX_TOP_ADDRESSES
 from minicloud.http.messages import Request
 from minicloud.http.meter import FailedHandshake, Usage
 from minicloud.node.node import Node
-from minicloud.web.access import AccessControl
 from minicloud.web.forwarding.batches import BATCH_PATH
 from minicloud.web.forwarding.relay import FORWARDED_FROM
+from minicloud.web.middleware.access import AccessControl
 from minicloud.web.traffic.labels import label, pattern_and_key
 
 MAX_KINDS = 500

@@ -29,12 +29,16 @@ from minicloud.config import TlsSettings
 from minicloud.http.outgoing.sender import NotSent, Sender
 from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError, certificate_names, why_tls_failed
-from minicloud.service.https import StartError, authority_pem, server_tls
 from minicloud.service.ports import Address, HttpPort
 from tests.releases.tls.other_side import REQUEST, RESPONSE, OtherSide
 from tests.releases.tls.setups import NODE_ID, Files, Setup, pem_of, write_files
 from tests.releases.tls.table import NO, TABLE, WRONG_NODE, YES
 from tests.support.ports import free_ports
+
+if Path(minicloud.__file__).with_name("service").joinpath("tls").is_dir():
+    from minicloud.service.tls.https import StartError, authority_pem, server_tls
+else:  # This script also runs on the releases up to 0.17.
+    from minicloud.service.https import StartError, authority_pem, server_tls
 
 TIMEOUT_S = 60
 

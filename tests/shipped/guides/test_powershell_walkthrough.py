@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.cli.lost_quotes import HOW_TO_KEEP_QUOTES
+from minicloud.cli.console.lost_quotes import HOW_TO_KEEP_QUOTES
 from tests.shipped.guides.session import TOKEN, WINDOWS_ONLY
 from tests.support import document
 from tests.support.cluster import NAMES, Cluster, cluster_in

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from minicloud.identity.joining import JoinStage
+from minicloud.clustering.joining import JoinStage
 from tests.sim.disk import Disk
 from tests.sim.fault_kinds.targets import Undo, not_injected
 from tests.sim.forks import WRITE_S, write_to

@@ -7,7 +7,7 @@ from random import Random
 
 from attrs import evolve
 
-from minicloud.identity.participation import LISTEN_S
+from minicloud.clustering.lifecycle import LISTEN_S
 from tests.sim.faults import FAULTS
 from tests.sim.majority.plan import KINDS
 from tests.sim.plan import Fault, Plan, draw_fault, draw_plan

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from minicloud.verdict import Observed, replicas
+from minicloud.health import Observed, replicas
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:

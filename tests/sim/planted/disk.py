@@ -5,10 +5,12 @@ from __future__ import annotations
 from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.node.driver import Driver
 from minicloud.raft.entries import EntryKind, HardState
-from minicloud.storage import folder, hard_state, log, log_reader, segment, whole_files
+from minicloud.storage import folder, hard_state
 from minicloud.storage.errors import Damaged, DiskUnavailable
-from minicloud.storage.log import Log
+from minicloud.storage.fs import atomic_files
 from minicloud.storage.storage import Storage
+from minicloud.storage.wal import log, log_reader, segment
+from minicloud.storage.wal.log import Log
 from tests.sim.planted.patcher import Patcher, bug
 
 
@@ -32,7 +34,7 @@ def whole_files_not_synced(patcher: Patcher) -> None:
         file = files.create(path + ".tmp")
         file.write(data)
         file.close()
-        whole_files.publish(files, path)
+        atomic_files.publish(files, path)
 
     patcher.set(hard_state, "replace_whole", replace_whole)
 
@@ -45,7 +47,7 @@ def segment_name_not_synced(patcher: Patcher) -> None:
 @bug("The folder is not synced after the file with term and vote was renamed.")
 def hard_state_name_not_synced(patcher: Patcher) -> None:
     def replace_whole(files, path, data, insist):
-        whole_files.prepare(files, path, data)
+        atomic_files.prepare(files, path, data)
         files.rename(path + ".tmp", path)
 
     patcher.set(hard_state, "replace_whole", replace_whole)

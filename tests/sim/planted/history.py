@@ -15,7 +15,7 @@ from minicloud.kv.history.reads import KnownKey
 from minicloud.kv.history.recording import StoreHistory
 from minicloud.kv.history.versions import DroppedRepeats, SavedKeyHistories
 from minicloud.kv.store import Store
-from minicloud.node.stamps import Stamps
+from minicloud.node.writes.timestamps import Stamps
 from minicloud.web.routes.history import HistoryOptions
 from minicloud.web.routes.undo import _Undo
 from tests.sim.planted import patcher as patchers

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from minicloud.node.errors import ProposalUnresolved
-from minicloud.node.proposals import Proposals
 from minicloud.node.reads import Reads
 from minicloud.node.snapshots.snapshot_transfer import SnapshotSender
+from minicloud.node.writes.proposals import Proposals
 from minicloud.storage.new_snapshots import UnfinishedFile
 from tests.sim.planted.patcher import Patcher, bug
 

@@ -10,12 +10,12 @@ from minicloud.kv import keyspace
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.commands import ALWAYS
 from minicloud.kv.leases import Lease, Leases
-from minicloud.kv.queues import Queues
+from minicloud.kv.lock_queues import Queues
 from minicloud.kv.records import extras_of
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
-from minicloud.node import waiters
-from minicloud.node.waiters import Waiters
+from minicloud.node import lock_waiters
+from minicloud.node.lock_waiters import Waiters
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
 
@@ -126,4 +126,4 @@ def newest_waiter_comes_first(patcher: Patcher) -> None:
 
 @bug("The leader releases an unclaimed lock although its waiter has come back.", needs_kind="hang_up")
 def claimed_lock_is_released(patcher: Patcher) -> None:
-    patcher.set(waiters, "Precondition", lambda revisions: ALWAYS)
+    patcher.set(lock_waiters, "Precondition", lambda revisions: ALWAYS)

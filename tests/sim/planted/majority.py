@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from minicloud.identity.witnesses import Witnesses
+from minicloud.clustering.witnesses import Witnesses
 from minicloud.raft import check_quorum
 from tests.sim.planted.patcher import Patcher, bug
 

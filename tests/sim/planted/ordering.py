@@ -5,9 +5,9 @@ from __future__ import annotations
 import functools
 
 from minicloud.client.locks import LockState
-from minicloud.web import idempotency
+from minicloud.web.middleware import idempotency
+from minicloud.web.middleware.released_tickets import ReleasedTickets
 from minicloud.web.routes import transactions
-from minicloud.web.tickets import ReleasedTickets
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
 

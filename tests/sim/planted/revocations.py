@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 
-from minicloud.node.revocations import Revocations
+from minicloud.node.writes.revocations import Revocations
 from minicloud.web.site import Site
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher

@@ -12,9 +12,9 @@ from minicloud.raft import replication
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.log import RaftLog
 from minicloud.raft.state import State
-from minicloud.storage.log import Log
 from minicloud.storage.new_snapshots import UnfinishedFile
 from minicloud.storage.snapshots import DurableSnapshot, SnapshotFolder, snapshot_path
+from minicloud.storage.wal.log import Log
 from minicloud.wire.snapshots import SnapshotItems, decode_snapshot_payload
 from tests.sim.planted.patcher import Patcher, bug
 

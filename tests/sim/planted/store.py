@@ -13,12 +13,13 @@ from minicloud.kv.outcomes import DeleteDone, PutDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
 from minicloud.kv.store import Store
-from minicloud.node import proposals, slices
+from minicloud.node import slices
 from minicloud.node.driver import Driver
 from minicloud.node.errors import ProposalLost, ProposalUnresolved
 from minicloud.node.node import Node
-from minicloud.node.proposals import Proposals
 from minicloud.node.slices import SlicedWork
+from minicloud.node.writes import proposals
+from minicloud.node.writes.proposals import Proposals
 from minicloud.raft.role import Role
 from tests.sim.planted.patcher import Patcher, bug
 

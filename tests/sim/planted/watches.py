@@ -9,7 +9,7 @@ from twisted.internet.defer import succeed
 from minicloud.kv import keyspace, store
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change
-from minicloud.kv.watch_buffer import Position, WatchBuffer, _end_of, _position_of
+from minicloud.kv.watch.buffer import Position, WatchBuffer, _end_of, _position_of
 from minicloud.node import watches
 from minicloud.node.node import Node
 from minicloud.node.watches import Watch, Watches

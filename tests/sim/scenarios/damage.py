@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
-from minicloud.storage.segment import read_header
 from minicloud.storage.snapshots import snapshot_path
+from minicloud.storage.wal.segment import read_header
 from tests.sim.process import Process
 from tests.sim.stage import (
     ELECTION_S,

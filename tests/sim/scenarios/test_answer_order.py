@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.kv.commands import Put
-from minicloud.kv.watch_buffer import WatchedKeys
+from minicloud.kv.watch.buffer import WatchedKeys
 from minicloud.node.driver import MAX_ANSWERED_FIRST
 from minicloud.raft import replication
 from minicloud.raft.messages import Heartbeat

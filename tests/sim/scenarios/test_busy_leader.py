@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import gatherResults
 
 from minicloud.kv.commands import Put
-from minicloud.kv.watch_buffer import WatchedKeys
+from minicloud.kv.watch.buffer import WatchedKeys
 from minicloud.raft import replication
 from minicloud.raft.messages import Heartbeat
 from tests.sim.stage import Traffic, ask, elect, world_of, write

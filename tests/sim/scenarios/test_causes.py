@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from minicloud.node.incidents.leader_changes import MAX_CHANGES
+from minicloud.health import judge, last_change
+from minicloud.node.diagnostics.leader_changes import MAX_CHANGES
 from minicloud.raft.messages import PreVoteReply
-from minicloud.verdict import judge, last_change
 from tests.sim.causes import CAUSE_OF_FAULT, causes_named_during, changes_in, observed, status_of
 from tests.sim.kept import FOLDER, load
 from tests.sim.plan import draw_plan

@@ -11,7 +11,8 @@ from minicloud.backups.format import NDJSON_TYPE as NDJSON
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.kv.commands import Add, Delete, Fence, IdempotentRequest, Precondition, Put
 from minicloud.kv.outcomes import AddDone, DeleteDone, FenceLost, KeyReused, PreconditionNotMet, PutDone
-from minicloud.node import admission, expiry
+from minicloud.node import admission
+from minicloud.node.housekeeping import expiry
 from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
 from tests.sim.scenarios.changes import another_leader, restart_of_all
 from tests.sim.stage import (

@@ -19,13 +19,13 @@ from minicloud.kv.commands import (
 )
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
-from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import expiry
+from minicloud.kv.watch.buffer import Position, WatchedKeys
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
+from minicloud.node.housekeeping import expiry
 from minicloud.node.settings import HISTORY_SHARE
 from minicloud.node.snapshots import clean_ups, log_retention
 from minicloud.raft.messages import AppendEntries, InstallSnapshot
-from minicloud.storage.files import names_in
+from minicloud.storage.fs.files import names_in
 from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT
 from tests.sim.stage import Traffic, ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
 

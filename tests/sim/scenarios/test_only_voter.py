@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.identity.only_voter import PAUSE_S, PROOF_S
+from minicloud.clustering.only_voter import PAUSE_S, PROOF_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import Suspended
 from minicloud.node.members.join_request import JoinRequest

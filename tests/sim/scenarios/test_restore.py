@@ -7,9 +7,9 @@ import pytest
 from minicloud.kv.commands import Abandon, Put, Restore, Stage
 from minicloud.kv.outcomes import RestoreDone, RestoreLost, StageDone
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import restores
+from minicloud.kv.watch.buffer import Position, WatchedKeys
 from minicloud.node.errors import ChangesCompacted
+from minicloud.node.housekeeping import stalled_restores
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -123,7 +123,7 @@ def test_watchers_on_all_nodes_must_start_over_after_a_restore():
 
 
 def test_the_keys_of_an_abandoned_restore_are_dropped(monkeypatch):
-    monkeypatch.setattr(restores, "SILENCE_S", 1.0)
+    monkeypatch.setattr(stalled_restores, "SILENCE_S", 1.0)
     world = start()
     for part in PARTS[:3]:
         propose_directly(world, part)

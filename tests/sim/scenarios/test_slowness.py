@@ -2,8 +2,8 @@
 
 import pytest
 
+from minicloud.health import judge
 from minicloud.raft.messages import AppendEntries
-from minicloud.verdict import judge
 from tests.sim.causes import observed, status_of
 from tests.sim.stage import Traffic, ask, elect, world_of, write
 

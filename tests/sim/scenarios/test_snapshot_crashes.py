@@ -11,9 +11,9 @@ from attrs import Factory, define
 
 from minicloud.node.snapshots.snapshot_payloads import load_newest
 from minicloud.raft.entries import SnapshotMeta
+from minicloud.storage.fs.atomic_files import TEMPORARY_SUFFIX
 from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage
-from minicloud.storage.whole_files import TEMPORARY_SUFFIX
 from tests.sim.process import Process
 from tests.sim.stage import (
     SMALL,

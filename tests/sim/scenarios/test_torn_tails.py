@@ -9,8 +9,8 @@ from attrs import evolve, frozen
 from twisted.logger import globalLogPublisher
 
 from minicloud.storage.errors import StorageError
-from minicloud.storage.segment import read_header, read_newest_segment
 from minicloud.storage.storage import Storage
+from minicloud.storage.wal.segment import read_header, read_newest_segment
 from tests.sim.stage import (
     ELECTION_S,
     check,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.kv.commands import Expire, Put
-from minicloud.node import ttl_time
+from minicloud.node.housekeeping import ttl_time
 from minicloud.wire.handshake import COMMANDS_FORMAT
 from tests.sim.scenarios.changes import restart_of_all
 from tests.sim.scenarios.expiring import cluster_with_key, exists, expire_despite_elections, transfer

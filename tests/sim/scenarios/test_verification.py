@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from minicloud.node.verification import READ_PATIENCE_S
+from minicloud.node.housekeeping.verification import READ_PATIENCE_S
 from tests.sim.stage import check, elect, leader_of, propose_directly, read, settle, world_of, write
 
 SNAPSHOT = 0

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from minicloud.kv.commands import DeletePrefix, Put, PutMany
-from minicloud.kv.watch_buffer import WatchedKeys
+from minicloud.kv.watch.buffer import WatchedKeys
 from tests.sim.scenarios.changes import another_leader
 from tests.sim.stage import (
     ELECTION_S,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.identity.witnesses import GRACE_S, REDIAL_S
+from minicloud.clustering.witnesses import GRACE_S, REDIAL_S
 from tests.sim.stage import add, elect, isolate, read, rejoin, settle, world_of, write
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.cli.windows_console import Event, read_text
+from minicloud.cli.console.windows_console import Event, read_text
 
 LEFT, HOME, DELETE, SHIFT, ALT = 0x25, 0x24, 0x2E, 0x10, 0x12
 LEFT_ALT_IS_HELD = 0x2
@@ -48,7 +48,7 @@ def test_an_editing_key_leaves_a_control_character_for_which_the_prompt_refuses(
 
 def test_the_lines_that_follow_after_a_moment_are_read_too(monkeypatch: pytest.MonkeyPatch) -> None:
     tenths = iter(range(1000))
-    monkeypatch.setattr("minicloud.cli.windows_console.time.monotonic", lambda: next(tenths) / 10)
+    monkeypatch.setattr("minicloud.cli.console.windows_console.time.monotonic", lambda: next(tenths) / 10)
     events = [*typing("a\r"), None, None, None, *typing("b\r"), None, None, None, *typing("c")]
     assert read(events, pause_s=0.5) == "a\rb\rc"
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from minicloud.client import OutcomeUnknown, TwistedClient, Unauthorized, Unavailable
-from minicloud.inputs.connection import VARIABLES
-from minicloud.inputs.handover import HANDOVER_VARIABLE
+from minicloud.client_config.connection import VARIABLES
+from minicloud.client_config.inherited import HANDOVER_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.clients import CLIENTS, client_of
 from tests.support.scripted_servers import PUT_DONE, Network, document, late, problem

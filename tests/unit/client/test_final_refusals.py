@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.client import Conflict, LockLost, LockTaken, NotFound, NotKept, OutcomeUnknown, StoreFull
 from minicloud.client.requests import write_request
-from minicloud.client.routing.seals import seal_request
+from minicloud.client.routing.final_refusals import seal_request
 from tests.support.scripted_servers import NO_LEADER, PUT_DONE, document, late, problem, raw
 from tests.support.world import RealWorld, new_cluster
 

@@ -11,7 +11,7 @@ from twisted.internet.defer import CancelledError
 
 from minicloud.client import AsyncClient, Client, Unavailable
 from minicloud.client.requests import PIECE_BYTES
-from minicloud.inputs.connection import VARIABLES
+from minicloud.client_config.connection import VARIABLES
 from tests.support.clients import CLIENTS
 from tests.support.scripted_servers import silence
 

@@ -5,7 +5,7 @@ from io import BytesIO
 import pytest
 
 from minicloud.client import NotModified, OutcomeUnknown, Unauthorized, Unavailable
-from minicloud.client.long_polls import POLL_S
+from minicloud.client.api.long_polls import POLL_S
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S, REPEAT_S
 from minicloud.common.durations import parse_seconds
 from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence

@@ -11,7 +11,8 @@ import httpx
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.client import AsyncClient, Client, LockTaken, blocking, forks, with_statements
+from minicloud.client import AsyncClient, Client, LockTaken, blocking
+from minicloud.client.guards import forks, with_statements
 from minicloud.client.renewals import Renewed
 from minicloud.client.runtime import Runtime
 from tests.support.scripted_servers import document, problem

@@ -7,8 +7,9 @@ from itertools import count
 
 import pytest
 
-from minicloud.client import ClientError, Unavailable, prefix_reader
-from minicloud.client.prefix_reader import MAX_ATTEMPTS, PrefixReader, PrefixState
+from minicloud.client import ClientError, Unavailable
+from minicloud.client.settings import prefix_reader
+from minicloud.client.settings.prefix_reader import MAX_ATTEMPTS, PrefixReader, PrefixState
 from minicloud.common.limits import MAX_PAGE_ITEMS
 from tests.support.scripted_servers import Network, document, problem, raw
 from tests.support.world import RealWorld

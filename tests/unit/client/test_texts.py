@@ -10,7 +10,7 @@ import pytest
 
 import minicloud
 from minicloud import AddResult, AsyncClient, Client, DeleteResult, Item, MirrorSnapshot, Value, WatchEvent
-from minicloud.client.mistakes import warn_once
+from minicloud.client.guards.misuse_warnings import warn_once
 from tests.support.clients import Synchronous, client_of
 from tests.support.scripted_servers import silence
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.common.synced_folders import sync_risk
+from minicloud.common.system.synced_folders import sync_risk
 
 
 @pytest.mark.parametrize("variable", ["OneDrive", "OneDriveConsumer", "OneDriveCommercial"])

@@ -1,7 +1,7 @@
 import pytest
 
 from minicloud.consul.parsing import duration_ns, read_query
-from minicloud.kv.watch_buffer import Position
+from minicloud.kv.watch.buffer import Position
 from tests.sim.stage import ELECTION_S, isolate
 from tests.unit.consul.client import document, error, has_response, index_of
 

@@ -14,7 +14,7 @@ from minicloud.config.settings import TlsSettings
 from minicloud.http import limits
 from minicloud.http.messages import Response, StreamedResponse
 from minicloud.http.meter import FailedHandshake
-from minicloud.service.https import server_tls
+from minicloud.service.tls.https import server_tls
 from tests.support.certificates import Authority
 from tests.support.http_port import LARGE, Port
 from tests.support.memory_http import encode_request, parse_responses

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from minicloud.kv import watch_buffer as buffer_module
-from minicloud.kv.packed_changes import MAX_VALUE_BYTES, PackedChanges
 from minicloud.kv.records import Author, Change, ExtraRecord, Record, RecordExtras
-from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
+from minicloud.kv.watch import buffer as buffer_module
+from minicloud.kv.watch.buffer import Position, WatchBuffer, WatchedKeys
+from minicloud.kv.watch.packed_changes import MAX_VALUE_BYTES, PackedChanges
 
 ALL = WatchedKeys("", is_prefix=True)
 

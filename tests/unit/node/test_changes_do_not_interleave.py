@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import CheckFailed
-from minicloud.node.last_checks import LastCheck
+from minicloud.node.writes.preconditions import LastCheck
 from tests.sim.stage import ELECTION_S, ask, elect, world_of
 
 

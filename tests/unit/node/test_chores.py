@@ -2,11 +2,11 @@
 
 import pytest
 
-from minicloud.node.expiry import Expiry
+from minicloud.node.housekeeping.expiry import Expiry
+from minicloud.node.housekeeping.verification import Verifier
 from minicloud.node.node import CHORES_S
 from minicloud.node.reads import Reads
 from minicloud.node.settings import TICK_S
-from minicloud.node.verification import Verifier
 from minicloud.storage.storage import Storage
 from tests.sim.stage import elect, leader_of, world_of, write
 

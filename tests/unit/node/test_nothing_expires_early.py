@@ -3,8 +3,9 @@
 import pytest
 
 from minicloud.kv.commands import Acquire, Add, Expire, GrantLease, IdempotentRequest, Precondition, Put, PutMany
-from minicloud.node import expiry, proposals
 from minicloud.node.errors import NotLeader
+from minicloud.node.housekeeping import expiry
+from minicloud.node.writes import proposals
 from minicloud.raft.messages import AppendEntries
 from tests.sim.stage import Traffic, ask, elect, propose_directly, settle, some_follower, world_of
 

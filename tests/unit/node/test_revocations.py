@@ -19,8 +19,8 @@ from minicloud.kv.history.versions import UNATTRIBUTED
 from minicloud.kv.tokens import Token
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.errors import NodeError, NodeStopping, TokenGone
-from minicloud.node.last_checks import LastCheck
-from minicloud.node.revocations import ByToken, Revocations
+from minicloud.node.writes.preconditions import LastCheck
+from minicloud.node.writes.revocations import ByToken, Revocations
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import RaftLog
 from minicloud.raft.messages import AppendReply

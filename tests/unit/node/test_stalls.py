@@ -4,8 +4,8 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from minicloud.node.incidents.recent_syncs import RecentSyncs
-from minicloud.node.incidents.stalls import MAX_STALLS, Stalls, TimeMeters
+from minicloud.node.diagnostics.recent_syncs import RecentSyncs
+from minicloud.node.diagnostics.stalls import MAX_STALLS, Stalls, TimeMeters
 
 
 @pytest.mark.parametrize(

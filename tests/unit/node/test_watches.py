@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.logger import capturedLogs
 
-from minicloud.kv import watch_buffer as buffer_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany, Restore, Stage
 from minicloud.kv.store import Store
-from minicloud.kv.watch_buffer import Position, WatchedKeys
+from minicloud.kv.watch import buffer as buffer_module
+from minicloud.kv.watch.buffer import Position, WatchedKeys
 from minicloud.node import watches as watches_module
 from minicloud.node.errors import ChangesCompacted, NodeStopping
 from minicloud.node.reads import MAX_COMPLETED

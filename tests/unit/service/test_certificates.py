@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from minicloud.common.addresses import Address
 from minicloud.config import TlsSettings
-from minicloud.service.certificates import FOR_PEERS, Chain, names_host
-from minicloud.service.https import authority_pem
+from minicloud.service.tls.certificates import FOR_PEERS, Chain, names_host
+from minicloud.service.tls.https import authority_pem
 from tests.releases.tls.setups import Setup, write_files
 from tests.releases.tls.table import TABLE, YES
 from tests.support.certificates import Authority

@@ -13,7 +13,7 @@ import pytest
 from twisted.scripts.twistd import ServerOptions
 
 from minicloud import __version__
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from tests.support.certificates import Authority
 

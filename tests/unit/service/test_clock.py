@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from twisted.internet.base import ReactorBase
 
-from minicloud.common import clock
-from minicloud.common.clock import make_monotonic
+from minicloud.common.system import clock
+from minicloud.common.system.clock import make_monotonic
 from tests.support.cluster import HELD_TTL_S, Node, nodes_in
 from tests.support.processes import CLOUDCTL, TOP, begin
 

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from minicloud.common import background_writer
+from minicloud.common.system import background_writer
 from minicloud.config import load_settings
 from minicloud.service.command import take_over_logging
 from tests.support.processes import START_LIMIT_S, TOP, environment

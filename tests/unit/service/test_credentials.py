@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.common.addresses import Address
-from minicloud.common.stopwatch import Stopwatch
+from minicloud.common.system.stopwatch import Stopwatch
 from minicloud.config import Settings, TlsSettings
 from minicloud.peer.proofs import secret_from_token
 from minicloud.service.credentials import CHECK_INTERVAL_S, DAY_S, RETRY_S, Credentials

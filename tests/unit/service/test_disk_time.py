@@ -5,8 +5,8 @@ from contextlib import closing
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.common.run_queue import RunQueue
-from minicloud.common.stopwatch import Stopwatch
+from minicloud.common.system.run_queue import RunQueue
+from minicloud.common.system.stopwatch import Stopwatch
 
 
 def measured_s(schedstat, after, awake_s):

@@ -9,7 +9,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from minicloud.service.event_loop import shorten_turns
+from minicloud.service.runtime.event_loop import shorten_turns
 
 FOR_EVER_S = 3600
 

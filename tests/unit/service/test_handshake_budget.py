@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.task import Clock
 
 from minicloud.http.limits import ACCEPTED_PER_TURN, MIN_TLS_ACCEPTED_PER_TURN, TLS_HANDSHAKE_SHARE
-from minicloud.service.handshake_budget import HandshakeBudget
+from minicloud.service.tls.handshake_budget import HandshakeBudget
 
 
 class FloodedNode:

@@ -9,7 +9,7 @@ from twisted.internet.threads import deferToThread
 from minicloud.config import TlsSettings
 from minicloud.service import health
 from minicloud.service.health import main
-from minicloud.service.https import server_tls
+from minicloud.service.tls.https import server_tls
 from tests.support.certificates import Authority
 from tests.support.http_port import Port
 from tests.support.threaded_server import Reply, ThreadedServer

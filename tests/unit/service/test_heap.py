@@ -10,7 +10,7 @@ from random import Random
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.service import heap
+from minicloud.service.runtime import heap
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs glibc")]
 

@@ -18,7 +18,7 @@ from minicloud.common.errors import StartError
 from minicloud.common.tls.files import check_key
 from minicloud.common.tls.session import TlsSession
 from minicloud.config import TlsSettings
-from minicloud.service.https import HttpsConnections, authority_pem, server_tls
+from minicloud.service.tls.https import HttpsConnections, authority_pem, server_tls
 from tests.releases.tls.setups import Leaf, Setup, write_files
 from tests.support.certificates import Authority
 

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from minicloud.service import memory_limit as module
-from minicloud.service.memory_limit import memory_limit
+from minicloud.service.runtime import memory_limit as module
+from minicloud.service.runtime.memory_limit import memory_limit
 
 MACHINE = 8 * 2**30
 NO_LIMIT = "9223372036854771712\n"

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.service import open_files
-from minicloud.service.open_files import OTHER_FILES, WANTED_FILES, allowance
+from minicloud.service.runtime import open_files
+from minicloud.service.runtime.open_files import OTHER_FILES, WANTED_FILES, allowance
 from tests.support.cluster import nodes_in
 from tests.support.plain_http import Connection, NoResponse, NotSent, Request
 from tests.support.processes import TWISTD
@@ -21,7 +21,7 @@ def allowed(soft: int, hard: int) -> tuple[int, int, int]:
     code = (
         "import resource\n"
         f"resource.setrlimit(resource.RLIMIT_NOFILE, ({soft}, {hard}))\n"
-        "from minicloud.service.open_files import allowance\n"
+        "from minicloud.service.runtime.open_files import allowance\n"
         "found = allowance()\n"
         "print(found.clients, found.forwards, resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
     )

@@ -21,8 +21,8 @@ from minicloud.common.addresses import Address
 from minicloud.config.settings import TlsSettings
 from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.service import ports
-from minicloud.service.https import HttpsConnections, server_tls
 from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort, LateFactory, bind, result_now
+from minicloud.service.tls.https import HttpsConnections, server_tls
 from tests.support.certificates import Authority
 from tests.support.ports import free_ports
 from tests.support.turns import until

@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.task import Clock
 
 from minicloud.common.tasks import NamedTasks
-from minicloud.service.reactor_lag import LAG_INTERVAL_S, measure_lag
+from minicloud.service.runtime.reactor_lag import LAG_INTERVAL_S, measure_lag
 
 
 def test_the_lag_is_the_delay_of_a_timer() -> None:

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.service.resources import FRESH_S, ResourceMeter
+from minicloud.service.runtime.resources import FRESH_S, ResourceMeter
 
 pytestmark = pytest.mark.medium
 

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from minicloud.service.process import EndingSignals
+from minicloud.service.runtime.process import EndingSignals
 
 
 class ThreadCallQueue:

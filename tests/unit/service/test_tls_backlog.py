@@ -18,10 +18,10 @@ from minicloud.client.transports.base import DISCARD_UNSENT
 from minicloud.common.addresses import Address
 from minicloud.config.settings import TlsSettings
 from minicloud.http.limits import ACCEPTED_PER_TURN, MIN_TLS_ACCEPTED_PER_TURN
-from minicloud.service.handshake_budget import HandshakeBudget
-from minicloud.service.https import server_tls
 from minicloud.service.ports import HttpPort
-from minicloud.service.tls_backlog import LONG_WAIT_S, TlsBacklog
+from minicloud.service.tls.backlog import LONG_WAIT_S, TlsBacklog
+from minicloud.service.tls.handshake_budget import HandshakeBudget
+from minicloud.service.tls.https import server_tls
 from tests.support.certificates import Authority
 from tests.support.ports import free_ports
 from tests.support.turns import until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.real_files import RealFiles
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import append_synced, entries, open_in_cluster
 

@@ -9,8 +9,8 @@ import pytest
 from minicloud.raft.entries import HardState
 from minicloud.storage.errors import Damaged, DiskFull
 from minicloud.storage.folder import replace_folder
+from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.identity import Identity, recovered_id
-from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import (

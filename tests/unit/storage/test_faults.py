@@ -8,8 +8,8 @@ import os
 import pytest
 
 from minicloud.raft.entries import HardState
-from minicloud.storage import garbage
 from minicloud.storage.errors import DiskFull, FolderUnreachable, StorageError, StorageFailed
+from minicloud.storage.fs import garbage
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import (
     CHANGES,

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from minicloud.storage.files import read_all
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.files import read_all
+from minicloud.storage.fs.real_files import RealFiles
 from tests.support.memory_files import MemoryFiles
 
 

@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from minicloud.storage import log as log_module
 from minicloud.storage.errors import DiskFull
 from minicloud.storage.frames import frame, magic
-from minicloud.storage.segment import encode_records
+from minicloud.storage.wal import log as log_module
+from minicloud.storage.wal.segment import encode_records
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import (
     append_synced,

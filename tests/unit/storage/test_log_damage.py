@@ -6,8 +6,8 @@ import pytest
 
 from minicloud.raft.entries import HardState
 from minicloud.storage.errors import REBUILD_ADVICE, Damaged, StorageError, UnsupportedFormat
-from minicloud.storage.real_files import RealFiles
-from minicloud.storage.segment import read_header, read_newest_segment
+from minicloud.storage.fs.real_files import RealFiles
+from minicloud.storage.wal.segment import read_header, read_newest_segment
 from minicloud.wire.entries import encode_entries
 from minicloud.wire.handshake import FORMAT
 from tests.support.memory_files import MemoryFiles

@@ -14,15 +14,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from minicloud.common import held_files
+from minicloud.common.system import held_files
 from minicloud.raft.entries import HardState
-from minicloud.storage import real_files
 from minicloud.storage.errors import Damaged, FolderInUse, FolderUnreachable, StorageFailed, UnsafeFolder
-from minicloud.storage.files import read_all
 from minicloud.storage.folder import replace_folder
+from minicloud.storage.fs import real_files
+from minicloud.storage.fs.files import read_all
+from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.hard_state import read_hard_state
 from minicloud.storage.identity import Identity
-from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from tests.support.links import link_or_skip
 from tests.support.processes import SLOWNESS
@@ -36,7 +36,7 @@ needs_posix = pytest.mark.skipif(os.name == "nt", reason="modes, fdatasync and f
 OPEN_IN_A_CHILD = """
 import sys
 from pathlib import Path
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from minicloud.storage.errors import FolderInUse
 try:
@@ -323,7 +323,7 @@ def test_an_append_is_written_and_synced_only_once(tmp_path, monkeypatch):
 WRITE_IN_A_CHILD = """
 import sys
 from pathlib import Path
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.real_files import RealFiles
 from tests.support.storage import entries, open_storage
 storage = open_storage(RealFiles(Path(sys.argv[1])), segment_bytes=2000)
 index = len(storage.recovered.entries)
@@ -377,7 +377,7 @@ from pathlib import Path
 from minicloud.common import held_files
 from minicloud.storage.hard_state import read_hard_state
 from minicloud.raft.entries import HardState
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs.real_files import RealFiles
 from tests.support.storage import append_synced, entry, meta, open_in_cluster, take_snapshot
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))

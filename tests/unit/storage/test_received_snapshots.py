@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.storage import garbage, snapshots
+from minicloud.storage import snapshots
 from minicloud.storage.errors import REBUILD_ADVICE, BadSnapshot, Damaged, DiskFull
 from minicloud.storage.frames import magic
-from minicloud.storage.real_files import RealFiles
+from minicloud.storage.fs import garbage
+from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.snapshot_format import snapshot_record
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import (

@@ -8,9 +8,9 @@ import pytest
 
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.storage import garbage
 from minicloud.storage.errors import Damaged
 from minicloud.storage.frames import MAX_PAYLOAD_BYTES
+from minicloud.storage.fs import garbage
 from minicloud.storage.new_snapshots import SYNC_BYTES
 from minicloud.storage.snapshot_format import READ_BYTES
 from minicloud.wire.limits import MAX_CHUNK_BYTES

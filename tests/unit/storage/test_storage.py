@@ -8,8 +8,8 @@ from attrs import evolve
 from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.kv.commands import Delete, Put
 from minicloud.raft.entries import Entry, EntryKind, HardState
-from minicloud.storage import garbage
 from minicloud.storage.errors import Damaged, FolderInUse, ForeignFolder, UnsupportedFormat
+from minicloud.storage.fs import garbage
 from minicloud.storage.hard_state import encode_hard_state
 from minicloud.storage.identity import Identity, decode_identity, encode_identity
 from minicloud.wire.entries import CommandEntry

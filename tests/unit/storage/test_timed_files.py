@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from minicloud.common.stopwatch import Stopwatch
-from minicloud.storage.files import AppendFile, Files, ReadFile
-from minicloud.storage.timed_files import TimedFiles
+from minicloud.common.system.stopwatch import Stopwatch
+from minicloud.storage.fs.files import AppendFile, Files, ReadFile
+from minicloud.storage.fs.timed_files import TimedFiles
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from minicloud.kv.commands import Add
 from minicloud.kv.outcomes import KeyReused
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
-from minicloud.web.idempotency import RememberedSteps, key_of_part, only_once
+from minicloud.web.middleware.idempotency import RememberedSteps, key_of_part, only_once
 from minicloud.web.request import KvRequest
 
 ADD_ONE = Add("counter", 1)

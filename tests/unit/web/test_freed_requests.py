@@ -115,7 +115,7 @@ def test_after_a_response(world, node, name):
 
 @pytest.mark.parametrize("name", ["transaction", "apply", "import", "lock"])
 def test_after_a_busy_node_has_refused_it(world, monkeypatch, name):
-    monkeypatch.setattr("minicloud.node.proposals.MAX_PENDING", 0)
+    monkeypatch.setattr("minicloud.node.writes.proposals.MAX_PENDING", 0)
     assert status_after_waiting(world, "leader", name) == 503
     assert not holders_of_the_body(world)
 

@@ -5,7 +5,7 @@ import pytest
 from minicloud.http.limits import CHECK_INTERVAL_S
 from minicloud.node.contact import MIN_LOST_AFTER_S
 from minicloud.raft.messages import AppendEntries
-from minicloud.web.late_requests import SILENT_S
+from minicloud.web.middleware.late_requests import SILENT_S
 from tests.sim.stage import Traffic, elect, isolate, rejoin, settle
 from tests.support.memory_http import HEAD_END, encode_request
 from tests.unit.web.backups import NDJSON, download, restore

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from minicloud.common.lines import MAX_INT
+from minicloud.common.json_lines import MAX_INT
 from minicloud.http.problems import Problem
 from minicloud.kv.commands import (
     Acquire,
@@ -35,11 +35,11 @@ from minicloud.kv.history.versions import UNATTRIBUTED, Attribution
 from minicloud.kv.leases import Lease
 from minicloud.kv.tokens import Token, Tokens
 from minicloud.node.errors import TokenGone
-from minicloud.node.revocations import ByToken
+from minicloud.node.writes.revocations import ByToken
 from minicloud.web import rights
-from minicloud.web.attributions import attribution_of, lock_attribution_of
-from minicloud.web.moments import run_search
+from minicloud.web.points_in_time import run_search
 from minicloud.web.problems import Unconfirmed
+from minicloud.web.writing.attributions import attribution_of, lock_attribution_of
 from minicloud.wire.handshake import HISTORY_FORMAT
 
 OWNER = 5

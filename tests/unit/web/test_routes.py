@@ -8,8 +8,8 @@ from werkzeug.exceptions import NotFound
 from werkzeug.routing import MapAdapter
 
 from minicloud.http.problems import Problem
-from minicloud.web.access import AccessControl
 from minicloud.web.app import Site
+from minicloud.web.middleware.access import AccessControl
 from minicloud.web.routing import Access, RouteTable
 from minicloud.web.settings import WebSettings
 from tests.support.documented import description

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.web.access import host_of
+from minicloud.web.middleware.access import host_of
 from tests.support.memory_http import encode_request
 from tests.unit.web.credentials import BEARER, TOKEN
 from tests.unit.web.watchers import Watcher

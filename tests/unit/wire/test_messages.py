@@ -3,9 +3,9 @@ import json
 import pytest
 from hypothesis import given
 
+from minicloud.common.json_lines import MAX_INT
 from minicloud.common.keys import MAX_KEY_BYTES
 from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
-from minicloud.common.lines import MAX_INT
 from minicloud.kv.commands import Delete, Precondition, Put
 from minicloud.raft import messages as raft
 from minicloud.raft.configuration import Configuration

@@ -7,7 +7,7 @@ import pytest
 from minicloud import __version__
 from minicloud.cli import exits
 from minicloud.cli.display import output
-from minicloud.verdict import GUIDES
+from minicloud.health import GUIDES
 from tests.support.processes import TOP
 from tests.support.scripted_servers import Network, document, member, members, problem, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl

@@ -230,7 +230,7 @@ def test_a_move_is_recognized_although_another_of_its_keys_has_changed(cloudctl,
 
 
 def test_a_shortened_preview_shows_the_values_that_are_lost(cloudctl, settings, monkeypatch):
-    monkeypatch.setattr("minicloud.cli.review.MAX_SHOWN_CHANGES", 1)
+    monkeypatch.setattr("minicloud.cli.checks.confirmation.MAX_SHOWN_CHANGES", 1)
     shown = cloudctl("move", "shop/", "staging/", "--overwrite").err
     assert shown.startswith("~ staging/host: db-test -> DB-old\n... and 5 more")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.cli.history_rules import WARNING_TIMEOUT_S
+from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
 from tests.support.scripted_servers import PUT_DONE, document, late, member, members, problem, raw, silence
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.pages import item, page

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from minicloud.cli import lost_quotes
+from minicloud.cli.console import lost_quotes
 from tests.support.processes import START_LIMIT_S, environment
 
 # Each table maps a part of a raw command line to the arguments that Python finds there.
@@ -81,7 +81,7 @@ def test_arguments_that_a_program_has_escaped_lose_nothing(arguments):
 @pytest.mark.parametrize("table", [DAMAGED, SPLIT, WHOLE], ids=["damaged", "split", "whole"])
 def test_a_real_process_agrees_with_the_tables(table):
     program = (
-        "import sys; from minicloud.cli.lost_quotes import has_lost_quotes; "
+        "import sys; from minicloud.cli.console.lost_quotes import has_lost_quotes; "
         "print(ascii(sys.argv[1:]), any(map(has_lost_quotes, sys.argv[1:])))"
     )
     line = " ".join([subprocess.list2cmdline([sys.executable, "-c", program]), *table])

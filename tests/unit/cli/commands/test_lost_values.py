@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
+from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
 from minicloud.cli.commands import transfers
 from minicloud.cli.editing import draft_file
-from minicloud.cli.history_rules import WARNING_TIMEOUT_S
 from minicloud.kv.commands import PutMany
 from minicloud.node.quotas import history_limit
 from tests.support.scripted_servers import document, problem, raw, silence

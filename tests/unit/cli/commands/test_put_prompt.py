@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import click
 import pytest
 
-from minicloud.cli import hidden_input
+from minicloud.cli.console import hidden_input
 from tests.support.person import CTRL_D, Person
 from tests.support.ports import free_ports
 from tests.support.scripted_servers import Network

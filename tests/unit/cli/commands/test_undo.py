@@ -306,7 +306,7 @@ def test_values_that_do_not_fit_into_a_dry_run_are_fetched(cloudctl, world, tmp_
 
 @pytest.mark.thorough
 def test_a_shortened_preview_says_how_to_see_all(cloudctl, world, monkeypatch, tmp_path):
-    monkeypatch.setattr("minicloud.cli.review.MAX_SHOWN_CHANGES", 1)
+    monkeypatch.setattr("minicloud.cli.checks.confirmation.MAX_SHOWN_CHANGES", 1)
     (tmp_path / "app.env").write_text("a=1\nb=2\n")
     apply = ("apply", str(tmp_path / "app.env"), "--prefix", "app/")
     assert cloudctl(*apply).err.startswith(

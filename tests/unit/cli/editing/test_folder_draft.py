@@ -13,7 +13,7 @@ from minicloud.cli.editing import folder_draft
 from minicloud.cli.editing.drafts import Changes, EmptyText
 from minicloud.cli.editing.folder_draft import FolderDraft
 from minicloud.client import Item
-from minicloud.inputs.text import BadInput
+from minicloud.parsing.text import BadInput
 
 SHOP = {"db/host": b"db1", "db/tls/mode": b"strict", "password": b"hunter2"}
 

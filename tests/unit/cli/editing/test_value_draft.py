@@ -7,7 +7,7 @@ import pytest
 
 from minicloud.cli.editing.drafts import Changes, EmptyText
 from minicloud.cli.editing.value_draft import ValueDraft
-from minicloud.inputs.text import BadInput
+from minicloud.parsing.text import BadInput
 
 
 @pytest.mark.parametrize(

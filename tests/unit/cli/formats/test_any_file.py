@@ -12,9 +12,9 @@ from minicloud.cli.formats.import_files import KeyFile, Purpose
 from minicloud.cli.formats.prepared_imports import PreparedImport
 from minicloud.cli.formats.settings_files import Setting, dump
 from minicloud.common.keys import key_problem
-from minicloud.inputs.entries import ImportedKey
-from minicloud.inputs.text import BadInput, TextFile
-from minicloud.inputs.value_counts import yaml_setting_lengths
+from minicloud.parsing.entries import ImportedKey
+from minicloud.parsing.text import BadInput, TextFile
+from minicloud.parsing.value_counts import yaml_setting_lengths
 from tests.support.generated_texts import EXTREME_TEXTS, any_text, check_for_all, short_text
 
 pytestmark = pytest.mark.medium

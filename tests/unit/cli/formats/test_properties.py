@@ -5,8 +5,8 @@ from io import BytesIO
 import pytest
 
 from minicloud.cli.formats.import_files import KeyFile
-from minicloud.inputs.properties_text import MAX_VALUE_LINES
-from minicloud.inputs.text import BadInput, TextFile
+from minicloud.parsing.properties_text import MAX_VALUE_LINES
+from minicloud.parsing.text import BadInput, TextFile
 from tests.support.saved_files import SAVED
 
 

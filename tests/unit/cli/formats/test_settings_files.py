@@ -16,7 +16,7 @@ from ruamel.yaml import YAML
 
 from minicloud.cli.formats.import_files import KeyFile, Purpose
 from minicloud.cli.formats.settings_files import Setting, dump, warnings
-from minicloud.inputs.text import TextFile
+from minicloud.parsing.text import TextFile
 from tests.support.scripted_servers import Network, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
 

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
 from minicloud.cli.provisioning import authority
-from minicloud.common.stopwatch import Stopwatch
+from minicloud.common.system.stopwatch import Stopwatch
 from minicloud.config import Settings, load_settings
 from minicloud.service.credentials import Credentials
 

@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.cli.provisioning.client_folders import write_folder
 from minicloud.client import TokenInfo
-from minicloud.inputs.connection import choose
+from minicloud.client_config.connection import choose
 from tests.support.scripted_servers import Network
 from tests.unit.cli.in_process import SERVER, Cloudctl
 from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file

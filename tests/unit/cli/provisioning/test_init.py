@@ -12,8 +12,8 @@ from cryptography import x509
 from twisted.internet.task import Clock
 
 from minicloud.cli.provisioning import authority, cluster_folders, folder_changes
+from minicloud.client_config.client_folder import read_client_folder
 from minicloud.config import load_settings
-from minicloud.inputs.client_folder import read_client_folder
 from minicloud.service.credentials import Credentials
 from tests.support.certificates import Authority
 from tests.unit.cli.in_process import Cloudctl

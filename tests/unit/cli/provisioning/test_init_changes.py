@@ -12,7 +12,7 @@ from cryptography import x509
 
 from minicloud.cli.formats import files as output_files
 from minicloud.cli.provisioning import authority, folder_changes
-from minicloud.inputs.client_folder import read_client_folder
+from minicloud.client_config.client_folder import read_client_folder
 from tests.unit.cli.in_process import Cloudctl
 from tests.unit.cli.provisioning.init_folders import THREE, changed, files, started, verify_strictly
 

@@ -9,9 +9,9 @@ import msgspec
 import pydantic
 
 from minicloud.client.arguments import settings_of
-from minicloud.client.settings.conversion import Conversion, convert
-from minicloud.client.settings.faults import explain
-from minicloud.client.settings.shapes import shape_of_model
+from minicloud.client.settings.binding.conversion import Conversion, convert
+from minicloud.client.settings.binding.faults import explain
+from minicloud.client.settings.binding.model_types import shape_of_model
 
 LIBRARIES = ("dataclass", "attrs", "msgspec", "pydantic")
 

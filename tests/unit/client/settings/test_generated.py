@@ -13,9 +13,9 @@ import pytest
 from pydantic import AfterValidator, BaseModel, Field, SecretStr, model_validator
 from pydantic_settings import BaseSettings
 
-from minicloud.client.settings.conversion import convert
-from minicloud.client.settings.generated import Generated
-from minicloud.client.settings.shapes import shape_of_model
+from minicloud.client.settings.binding.conversion import convert
+from minicloud.client.settings.binding.generated import Generated
+from minicloud.client.settings.binding.model_types import shape_of_model
 
 
 def one_after_another(model: type, *states: dict[str, str]) -> list[Any]:

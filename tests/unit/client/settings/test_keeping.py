@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.client.prefix_reader import PrefixState
+from minicloud.client.settings.binding.model_types import shape_of_model
 from minicloud.client.settings.cache import SettingsCache
-from minicloud.client.settings.keeping import Keeper
-from minicloud.client.settings.shapes import shape_of_model
+from minicloud.client.settings.last_good import Keeper
+from minicloud.client.settings.prefix_reader import PrefixState
 from tests.unit.client.settings.program import Shop
 
 TYPO = "8o"

@@ -15,7 +15,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, Field
 from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings
 
-from minicloud.client.settings.shapes import shape_of_model
+from minicloud.client.settings.binding.model_types import shape_of_model
 from tests.unit.client.settings.models import read, refusal
 
 Item = TypeVar("Item")

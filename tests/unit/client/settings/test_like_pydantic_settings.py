@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from pydantic_settings import SettingsError
 
 from minicloud import Client
-from minicloud.client.settings.faults import explain
+from minicloud.client.settings.binding.faults import explain
 from tests.unit.client.settings.models import converted
 from tests.unit.client.settings.random_classes import Case, Rule
 

@@ -9,7 +9,7 @@ import pytest
 
 from minicloud.client import ClientClosed, InvalidSettings, Unauthorized, Unavailable
 from minicloud.client.settings.following import RETRY_EVERY_S
-from minicloud.client.settings.keeping import Keeper
+from minicloud.client.settings.last_good import Keeper
 from minicloud.client.settings.records import MAX_RECORD_NAMES, RECORD_EVERY_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER

@@ -8,9 +8,9 @@ import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field
 from pydantic_settings import BaseSettings
 
-from minicloud.client.settings.names import expiring_hints
-from minicloud.client.settings.nesting import nested_fields
-from minicloud.client.settings.shapes import shape_of_model
+from minicloud.client.settings.binding.model_types import shape_of_model
+from minicloud.client.settings.binding.names import expiring_hints
+from minicloud.client.settings.binding.nesting import nested_fields
 from tests.unit.client.settings.models import LIBRARIES, converted, define, read, refusal
 
 

@@ -21,7 +21,7 @@ from twisted.web.server import NOT_DONE_YET, Site
 
 from minicloud.client import AsyncClient, Client, OutcomeUnknown, TwistedClient, Unavailable
 from minicloud.client.runtime import THIS_PROCESS, Runtime
-from minicloud.common.clock import monotonic
+from minicloud.common.system.clock import monotonic
 from tests.support.certificates import Authority
 
 

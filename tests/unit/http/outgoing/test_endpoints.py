@@ -22,11 +22,11 @@ from zope.interface import implementer
 
 from minicloud.client import TwistedClient
 from minicloud.common.limits import CONNECT_TIMEOUT_S
-from minicloud.http.outgoing import prompt_reactor
+from minicloud.http.outgoing import windows_connect
 from minicloud.http.outgoing.connecting import HttpEndpoints
 from minicloud.http.outgoing.named_endpoint import NEXT_ADDRESS_AFTER_S
-from minicloud.http.outgoing.prompt_reactor import PromptReactor
 from minicloud.http.outgoing.sender import NotSent, Sender, make_agent, make_pool
+from minicloud.http.outgoing.windows_connect import PromptReactor
 from tests.support.ports import free_ports
 
 TIMEOUT_S = 2.0
@@ -250,7 +250,7 @@ async def test_windows_does_not_try_a_closed_port_of_this_machine_again(monkeypa
             except OSError:  # how Windows says that the socket has no address yet
                 bound.append(("0.0.0.0", 0))
 
-    monkeypatch.setattr(prompt_reactor, "_connect_without_retransmission", prepare)
+    monkeypatch.setattr(windows_connect, "_connect_without_retransmission", prepare)
     (port,) = free_ports(1)
     endpoints = HttpEndpoints(PromptReactor(reactor), None, TIMEOUT_S)
     for host in (b"127.0.0.1", b"localhost"):

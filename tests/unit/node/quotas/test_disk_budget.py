@@ -17,7 +17,7 @@ NO_LIMIT = 10**9
 
 @pytest.fixture(autouse=True)
 def little_preallocation(monkeypatch):
-    monkeypatch.setattr("minicloud.storage.log.AHEAD_BYTES", 1000)
+    monkeypatch.setattr("minicloud.storage.wal.log.AHEAD_BYTES", 1000)
 
 
 def small_disks(voters=1, limit=None, disk_bytes=DISK, segment=2**24):

@@ -7,7 +7,7 @@ import pytest
 from minicloud.backups.format import MAX_BACKUP_REVISION
 from minicloud.kv.commands import Put
 from minicloud.kv.revisions import REVISION_GAP, REVISIONS_PER_S
-from minicloud.node import expiry
+from minicloud.node.housekeeping import expiry
 from minicloud.web.routes.backup import REVISIONS_NOT_RAISED
 from minicloud.wire.handshake import COMMANDS_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, elect, settle, world_of

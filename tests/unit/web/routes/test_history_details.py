@@ -107,7 +107,7 @@ def test_forget_says_what_it_has_removed_and_what_stays(world, node):
 
 
 def test_only_a_few_large_forgets_run_at_a_time_and_no_export_keeps_them_out(world, monkeypatch):
-    monkeypatch.setattr("minicloud.web.moments.FREE_SEARCH_STEPS", 1)
+    monkeypatch.setattr("minicloud.web.points_in_time.FREE_SEARCH_STEPS", 1)
     monkeypatch.setattr(world.servers[world.id_of("leader")].application.slots.exports, "limit", 0)
     prefixes = [f"app{number}/" for number in range(MAX_LARGE_FORGETS + 1)]
     for prefix in prefixes:

@@ -7,7 +7,7 @@ import pytest
 
 from minicloud.metrics.gauges import NodeGauges
 from minicloud.node.errors import NotLeader
-from minicloud.web import tickets
+from minicloud.web.middleware import released_tickets
 
 pytestmark = pytest.mark.forwarding
 
@@ -222,7 +222,7 @@ def test_only_its_own_release_uses_a_ticket_up(world, ticket, method, target):
 
 
 def test_only_the_newest_released_tickets_are_remembered(world, monkeypatch):
-    monkeypatch.setattr(tickets, "MAX_TICKETS", 2)
+    monkeypatch.setattr(released_tickets, "MAX_TICKETS", 2)
     for ticket in "abc":
         release(world, attempt(world, ticket).json["fence"])
     assert [attempt(world, ticket).code for ticket in "cba"] == [409, 409, 200]

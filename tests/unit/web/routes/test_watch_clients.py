@@ -6,9 +6,9 @@ from twisted.web.client import Agent
 
 from minicloud.client import ClientClosed, Compacted, TwistedClient, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S
-from minicloud.kv import watch_buffer
 from minicloud.kv.commands import Delete, Put
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
+from minicloud.kv.watch import buffer
 from minicloud.web.limits import CATCH_UP_TIMEOUT_S, EXPORT_PATIENCE_S, HEARTBEAT_S
 from tests.sim.stage import isolate, settle
 from tests.support.world import hold_entries
@@ -72,7 +72,7 @@ def forget_a_password(world):
 
 @pytest.mark.parametrize("part_changes", [1, 1000])
 def test_only_a_watch_that_would_need_a_forgotten_value_gets_410(world, monkeypatch, part_changes):
-    monkeypatch.setattr(watch_buffer, "MAX_PART_CHANGES", part_changes)
+    monkeypatch.setattr(buffer, "MAX_PART_CHANGES", part_changes)
     start = world.revision()
     world.fill(f"other/{number}" for number in range(100))
     forget_a_password(world)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from minicloud.kv import watch_buffer
 from minicloud.kv.commands import Forget, GrantLease, Put, PutMany, Restore, Stage
-from minicloud.kv.encoded_batches import ENTRY_BYTES, EncodedBatches
+from minicloud.kv.watch import buffer
+from minicloud.kv.watch.encoded_batches import ENTRY_BYTES, EncodedBatches
 from minicloud.web.routes import watch
 from tests.unit.web.watchers import Watcher
 
@@ -31,7 +31,7 @@ def put_many(keys, ttl_ms=0):
 
 @pytest.mark.parametrize("ttl_ms", [0, 60_000])
 def test_a_revision_of_several_parts_is_encoded_once(world, encoded_keys, monkeypatch, ttl_ms):
-    monkeypatch.setattr(watch_buffer, "MAX_PART_CHANGES", 2)
+    monkeypatch.setattr(buffer, "MAX_PART_CHANGES", 2)
     watchers = [Watcher(world) for _ in range(3)]
     world.apply(put_many("abcde", ttl_ms))
     first, *others = (watcher.until(5) for watcher in watchers)
@@ -53,7 +53,7 @@ def test_watchers_that_are_behind_share_the_encoding(world, encoded_keys):
 
 
 def test_watchers_of_other_keys_or_from_other_positions_get_their_own_events(world, monkeypatch):
-    monkeypatch.setattr(watch_buffer, "MAX_PART_CHANGES", 1)
+    monkeypatch.setattr(buffer, "MAX_PART_CHANGES", 1)
     start = world.put("x")
     world.apply(put_many(["a", "ab"]))
 

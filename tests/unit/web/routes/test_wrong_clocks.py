@@ -3,7 +3,7 @@
 import pytest
 
 from minicloud.kv.history import clock_faults
-from minicloud.web.moments import time_text
+from minicloud.web.points_in_time import time_text
 from tests.support.world import RealWorld, new_cluster
 
 MINUTE_S = 60

@@ -1,0 +1,1 @@
+"""Checks what the user is about to do: previews, confirmations, warnings and hints."""

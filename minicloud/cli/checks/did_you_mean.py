@@ -1,0 +1,169 @@
+"""Suggests what the user may have meant, mostly after a command has found nothing.
+
+Each hint needs an extra request. If that request fails, the command ends without a hint.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from difflib import get_close_matches
+from typing import TYPE_CHECKING
+
+from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
+from minicloud.cli.checks.optional_requests import hint_client
+from minicloud.cli.display.output import named_keys, write_message
+from minicloud.cli.display.suggestions import quoted, suggested_command
+from minicloud.cli.invocation import Invocation
+from minicloud.cli.reactor_thread import wait
+from minicloud.common.text import folder_of
+
+if TYPE_CHECKING:
+    from minicloud.client import RewriteResult
+
+MAX_NAMED_AUTHORS = 10
+"""If more authors have made changes, only those with the most similar names are shown."""
+
+MAX_NEIGHBOUR_PAGES = 10
+"""How many pages of names a delete lists for its warning. More would delay the delete noticeably."""
+
+MAX_LOOKED_UP_KEYS = 20
+"""How many keys of a revision are looked up in the history, one by one, to recognize a move."""
+
+
+def other_authors(ctl: Invocation, by: str, *, key: str | None, prefix: str | None, since: str | None) -> str:
+    """Return a hint that lists the authors of recent changes, or ``""`` if ``by`` is one of them."""
+    from minicloud.client import ClientError
+
+    authors: list[str] = []
+    with suppress(ClientError):
+        page = wait(hint_client(ctl).history_page(key, prefix=prefix or "", since=since, by=by, limit=1))
+        if page.authors is not None:
+            authors = list(page.authors)
+        # A node of release 0.5 does not list the authors, so collect them from the changes.
+        elif not page.versions:
+            page = wait(hint_client(ctl).history_page(key, prefix=prefix or "", since=since))
+            authors = list({version.by for version in page.versions if version.by})
+    if not authors:
+        return ""
+    named = sorted(get_close_matches(by, authors, n=MAX_NAMED_AUTHORS, cutoff=0))
+    more = f" and {len(authors) - len(named)} more" if len(authors) > len(named) else ""
+    return f"the latest changes are not by {by!r}, but by {', '.join(map(repr, named))}{more}"
+
+
+def keys_under(ctl: Invocation, key: str, command: str, *, at: str | None = None) -> str:
+    """Return :func:`folder_hint` if other keys are below ``key``, such as ``db/host`` below ``db``.
+
+    Otherwise, return ``""``.
+    """
+    from minicloud.client import ClientError
+
+    with suppress(ClientError):
+        page = wait(hint_client(ctl).page(folder_of(key), limit=2, keys_only=True, at=at))
+        if any(item.key != key for item in page.items):
+            return folder_hint(key, command)
+    return ""
+
+
+def changes_under(ctl: Invocation, key: str, command: str) -> str:
+    """Like :func:`keys_under`, but search the history.
+
+    This also finds keys that have been deleted. It does not find keys with a TTL, because they have
+    no history.
+    """
+    from minicloud.client import ClientError
+
+    with suppress(ClientError):
+        page = wait(hint_client(ctl).history_page(prefix=folder_of(key), limit=1))
+        if any(version.key != key for version in page.versions):
+            return folder_hint(key, command)
+    return ""
+
+
+def neighbours(ctl: Invocation, prefix: str) -> str:
+    """Return a warning if a prefix without a final slash matches any folder, and also something
+    outside of ``PREFIX/``. For example, ``prod/api`` matches ``prod/api-v2/``.
+
+    Otherwise, return ``""``. A prefix that matches no folder, such as ``session-``, is no slip.
+    """
+    from minicloud.client import ClientError
+
+    if prefix.endswith("/"):
+        return ""
+    client = ctl.client.with_timeout(min(ctl.options.timeout_s, WARNING_TIMEOUT_S))
+    try:
+        pages = [wait(client.page(prefix, keys_only=True, delimiter="/"))]
+        while (cursor := pages[-1].next_cursor) and len(pages) < MAX_NEIGHBOUR_PAGES:
+            pages.append(wait(client.page(prefix, keys_only=True, delimiter="/", cursor=cursor)))
+    except ClientError:
+        return ""
+    folders = [folder for page in pages for folder in page.prefixes]
+    keys = [item.key for page in pages for item in page.items]
+    outside = [name for name in (*folders, *keys) if name != f"{prefix}/"]
+    if not folders or not outside:
+        return ""
+    at_least = ", at least" if pages[-1].next_cursor else ""
+    return f"Warning: {prefix!r} has no final slash, so it also matched {named_keys(outside)}{at_least}."
+
+
+def moved_from(ctl: Invocation, key: str) -> str:
+    """Return a hint if the revision that wrote ``key`` has deleted another key with the same value.
+
+    An undo of only the new name would delete the last copy of that value. So the hint is dropped
+    only if the revision is certainly no move.
+    """
+    from minicloud.client import ClientError
+
+    with suppress(ClientError):
+        current = wait(ctl.client.get(key))
+        whole = wait(ctl.client.undo(revision=current.revision, partial=True, dry_run=True))
+        has_old_name = any(change.action == "add" and change.value == current.value for change in whole.changes)
+        if has_old_name and not _is_certainly_no_move(ctl, current.revision, whole):
+            suggested = suggested_command(f"undo --revision {current.revision} --partial")
+            return (
+                f"this undo only deletes {key!r}, which seems to come from a move. For the old name, run '{suggested}'"
+            )
+    return ""
+
+
+def _is_certainly_no_move(ctl: Invocation, revision: int, undo: RewriteResult) -> bool:
+    """Return whether a revision has written a value that it has not deleted, which no move does.
+
+    ``undo`` is the dry run of the revision's partial undo. It adds the keys that the revision has
+    deleted, and leaves out those that have changed since.
+    """
+    from minicloud.client import ClientError
+
+    is_cut = len(undo.changes) < undo.written + undo.deleted or any(change.omitted for change in undo.changes)
+    if is_cut or undo.unknown_revisions or undo.incomplete or undo.left_out_count > MAX_LOOKED_UP_KEYS:
+        return False
+    deleted = {change.value for change in undo.changes if change.action == "add"}
+    written = {change.previous_value for change in undo.changes if change.action != "add"}
+    for left_out in undo.left_out:
+        try:
+            versions = wait(ctl.client.history_page(left_out.key, revision=revision, previous=True)).versions
+        except ClientError:
+            return False
+        if versions and versions[0].kind == "put":
+            written.add(versions[0].value)
+        elif versions and versions[0].kind == "delete" and versions[0].previous_kind == "put":
+            deleted.add(versions[0].previous_value)
+        else:
+            return False
+    return not written <= deleted
+
+
+def folder_hint(key: str, command: str) -> str:
+    """Return the hint for a user who gave a key, such as ``db``, but probably meant the prefix
+    ``db/``. ``command`` is the command to suggest, with ``{}`` in place of the prefix if an option
+    takes it. Otherwise, the prefix becomes the positional argument.
+    """
+    folder = folder_of(key)
+    operands = [] if "{}" in command else [folder]
+    suggested = suggested_command(command.format(quoted(folder)), operands=operands)
+    return f"other keys begin with {folder!r}. For those, run '{suggested}'"
+
+
+def write_hint(hint: str) -> None:
+    """Write a hint to stderr, unless it is empty."""
+    if hint:
+        write_message(f"Hint: {hint}.")

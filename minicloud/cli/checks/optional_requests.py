@@ -1,0 +1,52 @@
+"""Requests that a command needs only for a hint or a warning. They must neither fail it nor hold it up."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, TypeVar
+
+from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
+from minicloud.cli.invocation import Invocation
+from minicloud.cli.reactor_thread import Task, now, until
+
+if TYPE_CHECKING:
+    from minicloud.client import TwistedClient
+
+_Result = TypeVar("_Result")
+
+
+def hint_timeout_s(ctl: Invocation) -> float:
+    """Return the timeout for a hint's next request, which counts within the command's ``--timeout``.
+
+    Use ``OptionalRequests`` instead for a warning of lost data, and after a question or other long
+    work, when no time may be left.
+    """
+    return min(ctl.time_left_s(), WARNING_TIMEOUT_S)
+
+
+def hint_client(ctl: Invocation) -> TwistedClient:
+    """Return a client for a hint's next request. See :func:`hint_timeout_s`."""
+    return ctl.client.with_timeout(hint_timeout_s(ctl))
+
+
+class OptionalRequests:
+    """A series of requests with one short deadline.
+
+    The client's timeout would not do: it begins anew with each call, and an undo adds a minute.
+    """
+
+    def __init__(self, ctl: Invocation) -> None:
+        self._deadline = now() + min(ctl.options.timeout_s, WARNING_TIMEOUT_S)
+
+    def result(self, call: Awaitable[_Result]) -> _Result | None:
+        """Return the result of a client's call, or None if it fails or the time is up."""
+        from minicloud.client import ClientError
+
+        task = Task(call, begins_now=now() < self._deadline)
+        try:
+            until(task.is_done, self._deadline - now())
+            return task.result() if task.is_done() else None
+        except ClientError:
+            return None
+        finally:
+            task.cancel()

@@ -1,0 +1,173 @@
+"""After a change, checks whether the history has kept what the undo needs, and warns if not.
+
+A change *overflows* the history if it pushes out its own earlier values. No response reports that,
+because the history goes on shrinking after the write. So the check waits until the history is
+within its limit, and then makes a dry run of the undo. A full history alone is normal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from minicloud.cli.checks.history_rules import keeps_all_keys, keeps_nothing, readable_rules, wants_warnings
+from minicloud.cli.checks.optional_requests import OptionalRequests
+from minicloud.cli.display.output import named_keys, write_message
+from minicloud.cli.display.undo_remarks import write_how_to_undo
+from minicloud.cli.invocation import Invocation
+from minicloud.cli.reactor_thread import sleep
+from minicloud.common.limits import DEFAULT_MAX_VALUE_BYTES, MAX_VALUE_BYTES_LIMIT
+from minicloud.common.revision_lists import MAX_REVISIONS
+from minicloud.common.text import size
+
+if TYPE_CHECKING:
+    from minicloud.client import HistoryRules, RewriteResult
+
+POLL_S = 0.1
+"""The pause between two looks at a history that is still shrinking."""
+
+SLACK_SHARE = 0.01
+"""A history that shrinks may free up to this share of its limit more than it has to."""
+
+KEY_OVERHEAD_BYTES = 750
+"""Roughly what a changed key takes in the history, besides its earlier value."""
+
+LARGE_SHARE = 1 / 64
+"""A change that takes this share of the history may well be its largest group of keys."""
+
+
+class _Usage(NamedTuple):
+    used_bytes: int
+    limit_bytes: int
+
+    def lacks_room_for(self, value_bytes: int) -> bool:
+        """Whole values are dropped, so after an overflow, up to one value's space is free."""
+        return self.used_bytes + value_bytes > self.limit_bytes * (1 - SLACK_SHARE)
+
+
+def explain_undo(ctl: Invocation, revisions: Sequence[int], *, has_warned_of_rules: bool = False) -> None:
+    """Check the undo of a change that had no preview, and print its command, even after Ctrl+C."""
+    try:
+        warn_unless_undoable(ctl, revisions, has_warned_of_rules=has_warned_of_rules)
+    finally:
+        write_how_to_undo(revisions)
+
+
+def warn_unless_undoable(ctl: Invocation, revisions: Sequence[int], *, has_warned_of_rules: bool = False) -> None:
+    """Warn if an undo cannot take all of these revisions back.
+
+    A script is checked only if its change took several revisions, because it is then told how to
+    take "all of them" back. ``has_warned_of_rules``: the caller has already named the keys that
+    keep no history.
+    """
+    are_several = len(revisions) > 1
+    if not revisions or not (are_several or wants_warnings()):
+        return
+    usage = _settled_usage(ctl, max(revisions))
+    may_have_overflowed = usage is not None and usage.lacks_room_for(MAX_VALUE_BYTES_LIMIT)
+    checks_rules = are_several and not has_warned_of_rules
+    if not may_have_overflowed and not checks_rules:
+        return
+    found = readable_rules(ctl)
+    suspects_rules = checks_rules and (found is None or not keeps_all_keys(found.rules))
+    if not may_have_overflowed and not suspects_rules:
+        return
+
+    # While the history shrinks, a dry run would count on versions that are about to be dropped.
+    is_shrinking = usage is not None and usage.used_bytes > usage.limit_bytes
+    undo = None if is_shrinking else _dry_run(ctl, revisions)
+    if undo is None:
+        if usage is not None and usage.lacks_room_for(DEFAULT_MAX_VALUE_BYTES):
+            _warn_of_overflow(usage, is_certain=False)
+        if suspects_rules:
+            write_message("Note: undo cannot bring back the values of keys that keep no history.")
+    elif _lacks_values(undo):
+        is_explained = has_warned_of_rules or _warn_of_rules(undo, found)
+        if usage is not None and _is_overflow(undo, usage, found, min(revisions)):
+            _warn_of_overflow(usage, is_certain=True)
+        elif not is_explained:
+            write_message(
+                "Warning: undo cannot take all of this back. Some earlier values are gone, "
+                "for example because the history keeps nothing for their keys."
+            )
+
+
+def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
+    """Wait until the history has ``revision``, and is within its limit. Return the size that was
+    last seen, or None. This reads a node's status, because a limited token may not read the rules.
+    """
+    from minicloud.client.api.cluster import node_status
+
+    requests = OptionalRequests(ctl)
+    usage = None
+    while status := requests.result(node_status(ctl.client._router, ctl.options.timeout_s)):
+        if not status.get("max_history_bytes"):
+            return None
+        usage = _Usage(status.get("history_bytes", 0), status["max_history_bytes"])
+        if status.get("revision", revision) >= revision and usage.used_bytes <= usage.limit_bytes:
+            break
+        sleep(POLL_S)
+    return usage
+
+
+def _dry_run(ctl: Invocation, revisions: Sequence[int]) -> RewriteResult | None:
+    """Plan the undo, or return None. If several undos are needed, prefer one that lacks values."""
+    requests = OptionalRequests(ctl)
+    for start in range(0, len(revisions), MAX_REVISIONS):
+        part = revisions[start : start + MAX_REVISIONS]
+        undo = requests.result(ctl.client.undo(revisions=part, partial=True, dry_run=True))
+        if undo is None or _lacks_values(undo):
+            break
+    return undo
+
+
+def _lacks_values(undo: RewriteResult) -> bool:
+    """A lost delete leaves no name behind, so it shows only in ``unknown_revisions``."""
+    return bool(undo.unknown_revisions or _unknown_keys(undo))
+
+
+def _unknown_keys(undo: RewriteResult) -> list[str]:
+    return [each.key for each in undo.left_out if each.reason == "unknown"]
+
+
+def _is_overflow(undo: RewriteResult, usage: _Usage, found: HistoryRules | None, first_revision: int) -> bool:
+    """Return whether an undo lacks values for want of room, and not only because of a rule that
+    keeps nothing. In a dry run, both look alike.
+    """
+    has_large_values = any(change.omitted for change in undo.changes)
+    average_bytes = usage.used_bytes // max(undo.written, 1) if has_large_values else 0
+    if not usage.lacks_room_for(max(DEFAULT_MAX_VALUE_BYTES, average_bytes)):
+        return False
+    if found is not None:
+        groups = found.document.get("largest_groups", ())  # A group that keeps nothing is not listed.
+        has_dropped_deletes = any(group["complete_since"] >= first_revision for group in groups)
+        if has_dropped_deletes or keeps_all_keys(found.rules):
+            return True
+        names_all_keys = undo.left_out_count == len(undo.left_out)
+        if names_all_keys and all(keeps_nothing(found.rules, key) for key in _unknown_keys(undo)):
+            return False
+    # Only the largest group loses versions, the oldest first. So whatever is left of a change that
+    # has overflowed is as large as any other group.
+    kept_bytes = sum(len(change.value) + KEY_OVERHEAD_BYTES for change in undo.changes if change.value is not None)
+    return has_large_values or kept_bytes > usage.limit_bytes * LARGE_SHARE
+
+
+def _warn_of_rules(undo: RewriteResult, found: HistoryRules | None) -> bool:
+    """Name the overwritten keys that keep no history, and return whether there are any."""
+    # With unknown revisions, a dry run also names keys that the change has not touched.
+    if found is None or undo.unknown_revisions:
+        return False
+    lost = [key for key in _unknown_keys(undo) if keeps_nothing(found.rules, key)]
+    if lost:
+        at_least = "at least " if undo.left_out_count > len(undo.left_out) else ""
+        keys = at_least + named_keys(lost)
+        write_message(f"Warning: the history keeps nothing for {keys}, so undo cannot bring those values back.")
+    return bool(lost)
+
+
+def _warn_of_overflow(usage: _Usage, *, is_certain: bool) -> None:
+    cannot = "cannot" if is_certain else "may not be able to"
+    write_message(
+        f"Warning: the history is full at {size(usage.limit_bytes)}, so undo {cannot} take all of this back. "
+        "Earlier versions of other keys may be lost, too."
+    )

@@ -1,0 +1,1 @@
+"""Reads what the user types on a terminal, above all on Windows."""

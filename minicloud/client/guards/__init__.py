@@ -1,0 +1,1 @@
+"""Protects a program from common mistakes in the use of a client."""

@@ -1,0 +1,440 @@
+"""Builds an instance of a program's model from the keys.
+
+The model and its values form a tree of *slots*. Each slot gets the entries whose names lead to it.
+A model, a dict or a list hands its entries on to inner slots, and is then built from their values.
+A slot that fails records a fault instead of raising it, so that one message can name all bad keys.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence, Set
+from enum import Enum
+from functools import partial
+from itertools import groupby
+from typing import Any
+
+from attrs import evolve, field, frozen
+
+from minicloud.client.settings.binding import defaults, validators
+from minicloud.client.settings.binding.causes import build
+from minicloud.client.settings.binding.faults import REFUSALS, Fault
+from minicloud.client.settings.binding.fields import ModelField, set_argument
+from minicloud.client.settings.binding.generated import Generated
+from minicloud.client.settings.binding.hints import hints_for_json, hints_for_keys
+from minicloud.client.settings.binding.matching import Entry, match_fields, match_item
+from minicloud.client.settings.binding.model_types import Form, Shape, narrowed_to_default
+from minicloud.client.settings.binding.names import Selection, entries_of
+from minicloud.client.settings.binding.nesting import nested_fields
+from minicloud.client.settings.binding.scalars import is_utf8, read_scalar, untyped
+from minicloud.client.settings.binding.slots import Attempt, Slot, SlotPath
+
+
+@frozen(kw_only=True)
+class Conversion:
+    """The result of ``convert``. ``settings`` is valid only if there are no ``faults``."""
+
+    settings: Any = field(default=None, repr=False)
+    fingerprint: object = field(default=None, repr=False)
+    """Equal for two conversions that gave the model the same values. The model's own ``==`` would
+    not do: it may skip a field, or compare by identity.
+    """
+    faults: tuple[Fault, ...] = ()
+    used_keys: frozenset[str] = frozenset()
+    unknown_keys: frozenset[str] = frozenset()
+    partly_unknown_keys: frozenset[str] = frozenset()
+    """The keys whose JSON has a name that no field takes."""
+    hints: tuple[str, ...] = ()
+    """One sentence for each unknown key that may be a misspelt one."""
+
+
+def convert(
+    model: Shape,
+    values: Mapping[str, Mapping[str, bytes]],
+    may_be_empty: Collection[str] = (),
+    *,
+    generated: Generated | None = None,
+) -> Conversion:
+    """Build the settings from the keys of each prefix. ``generated`` keeps random defaults."""
+    try:
+        return _convert(model, values, may_be_empty, generated)
+    except RecursionError:
+        return Conversion(faults=(Fault(tuple(values), "a key or a value is nested too deeply", "too_deep"),))
+
+
+def _convert(
+    model: Shape, values: Mapping[str, Mapping[str, bytes]], may_be_empty: Collection[str], generated: Generated | None
+) -> Conversion:
+    entries = entries_of(values)
+    selection = Selection(model, entries)
+    root = _fill_root(Slot(model, selection.taken, next(iter(values)), Attempt(), generated))
+    left_over = root.all_left_over()
+    accepted = selection.accepted
+    used_keys = frozenset(entry.key for entry in accepted) - {entry.key for entry in left_over if not entry.is_in_json}
+    unknown = [entry for entry in entries if entry.key not in used_keys]
+    faults = [
+        Fault((prefix,), f"no key sets a field of {model.name}, and the prefix is not in may_be_empty", "empty_prefix")
+        for layer, prefix in enumerate(values)
+        if prefix not in may_be_empty and not any(entry.layer == layer and entry.key in used_keys for entry in accepted)
+    ]
+    return Conversion(
+        settings=root.value,
+        fingerprint=root.fingerprint(),
+        faults=tuple(dict.fromkeys(faults + root.all_faults())),
+        used_keys=used_keys,
+        unknown_keys=frozenset(entry.key for entry in unknown),
+        partly_unknown_keys=frozenset(entry.key for entry in left_over if entry.is_in_json),
+        hints=tuple(dict.fromkeys([*hints_for_keys(model, unknown, selection.places), *hints_for_json(root)])),
+    )
+
+
+def _fill_root(empty: Slot) -> Slot:
+    """Return a filled copy of the model's slot. This may take several attempts."""
+
+    def fill(converted: Set[SlotPath], *, keeps_checked_defaults: bool = True) -> Slot:
+        attempt = Attempt(converted=converted, keeps_checked_defaults=keeps_checked_defaults)
+        return _fill(evolve(empty, attempt=attempt))
+
+    root = validators.fill_with_fewest_conversions(fill)
+    if root.all_faults() and root.attempt.has_kept_checked_default:
+        # As an argument, a default may have failed a check that pydantic would not have made.
+        return validators.fill_with_fewest_conversions(partial(fill, keeps_checked_defaults=False))
+    return root
+
+
+def _fill(slot: Slot) -> Slot:
+    """Give a slot its value or its faults, and return it."""
+    _drop_overridden(slot)
+    if slot.faults:
+        return slot
+    shape = slot.shape
+    if slot.entries and _means_none(shape, slot.entries[-1]):
+        slot.source = ("none",)
+        return slot
+    slot.is_for_validator |= shape.parses_text
+    if slot.entries and (member := _named_member(shape, slot.entries[-1])) is not None:
+        slot.value = slot.source = member
+    elif validators.stays_unconverted(slot):
+        slot.value = validators.unconverted_value(slot)
+        slot.source = ("unconverted", repr(slot.value))
+        slot.attempt.unconverted[slot.field_path] = None
+    elif shape.form is Form.UNION:
+        slot = _fill_union(slot)
+    elif shape.can_be_folder and all(_is_folder(shape, entry) for entry in slot.entries):
+        fill_folder = _fill_model if shape.form is Form.MODEL else _fill_dict
+        fill_folder(slot)
+    else:
+        _fill_from_value(slot, slot.entries[-1])
+    if slot.is_for_validator and [fault.code for fault in slot.faults] in (["invalid"], ["empty"]):
+        slot.suspended_fault = slot.faults.pop()  # A validator may understand the text, such as "a,b".
+        slot.value = slot.source = untyped(slot.entries[-1].value)
+    for check in shape.checks:
+        build(slot, check, slot.value)
+    return slot
+
+
+# Layers
+
+
+def _drop_overridden(slot: Slot) -> None:
+    """Keep the entries that count. Folders merge across layers, and any other value replaces."""
+    shape = slot.shape
+    if not shape.can_be_folder and any(entry.rest is None for entry in slot.entries):
+        # Beside "port", "port/comment" is only an unknown key.
+        slot.left_over += [entry for entry in slot.entries if entry.rest is not None]
+        slot.entries = [entry for entry in slot.entries if entry.rest is None]
+    kept: list[Entry] = []
+    for _layer, group in groupby(slot.entries, lambda entry: entry.layer):
+        entries = list(group)
+        whole = [entry for entry in entries if entry.rest is None]
+        is_folder = all(_is_folder(shape, entry) for entry in entries)
+        if len(whole) > 1 or (len(entries) > 1 and not is_folder):
+            slot.refuse(f"the same {shape.name} is set more than once", "duplicate", entries)
+        merges = is_folder and kept and _is_folder(shape, kept[-1])
+        kept = kept + entries if merges else entries
+    slot.entries = kept
+
+
+def _is_folder(shape: Shape, entry: Entry) -> bool:
+    """Return whether the entry sets parts of the value, by its name or as an object in JSON."""
+    return entry.rest is not None or (shape.can_be_folder and isinstance(entry.parsed(), dict))
+
+
+def _parts_of(slot: Slot) -> Iterator[Entry]:
+    """Yield the entries of a folder, with one entry for each name of an object in JSON."""
+    for entry in slot.entries:
+        if entry.rest is None:
+            yield from (entry.part(value, name) for name, value in entry.parsed().items())
+        else:
+            yield entry
+
+
+# Single values
+
+
+def _means_none(shape: Shape, entry: Entry) -> bool:
+    if entry.rest is not None or not shape.allows_none:
+        return False
+    if entry.options is not None and not entry.is_in_json and entry.value == entry.options.none_text:
+        return True
+    if entry.is_in_json and shape.takes_any_text:  # Unlike a key, JSON can tell "" from null.
+        return entry.value is None
+    return entry.value in ("", None) or (shape.form is Form.UNION and entry.parsed() is None)
+
+
+def _named_member(shape: Shape, entry: Entry) -> Enum | None:
+    """Return the member of an enum that the entry names, if ``env_parse_enums`` is set."""
+    if entry.rest is not None or entry.options is None or not entry.options.parses_enums:
+        return None
+    if isinstance(shape.kind, type) and issubclass(shape.kind, Enum) and isinstance(entry.value, str):
+        return shape.kind.__members__.get(entry.value)
+    return None
+
+
+def _fill_from_value(slot: Slot, entry: Entry) -> None:
+    shape = slot.shape
+    if entry.rest is not None:
+        _refuse_value(slot)
+        return
+    if shape.form in (Form.LIST, Form.TUPLE) and isinstance(items := entry.parsed(), list):
+        _fill_list(slot, [entry.part(item) for item in items])
+        return
+    text = json.dumps(entry.value) if isinstance(entry.value, bool) else entry.value
+    try:
+        if shape.form is Form.ANY:
+            slot.value = untyped(entry.parsed())
+        elif shape.form is Form.SCALAR and isinstance(text, str):
+            slot.value = read_scalar(shape, str(text))
+        else:
+            _refuse_value(slot)
+    except REFUSALS:
+        _refuse_value(slot)
+    # "on" instead of "true" is no change. Other types may hide their contents from ``repr``.
+    has_exact_repr = shape.form is Form.ANY or type(slot.value) in (bool, int, float)
+    slot.source = (shape.kind, repr(slot.value) if has_exact_repr else text)
+
+
+def _refuse_value(slot: Slot) -> None:
+    entry = slot.entries[-1]
+    expected = f"expected {slot.shape.description}"
+    if entry.rest is not None:
+        slot.refuse(f"{expected}, not a folder", "folder")
+    elif entry.value in ("", None):
+        slot.refuse(f"{expected}, not an empty value", "empty")
+    elif isinstance(entry.value, str) and not is_utf8(entry.value):
+        slot.refuse(f"{expected}, in UTF-8", "not_utf8")
+    elif slot.shape.form in (Form.LIST, Form.TUPLE):
+        slot.refuse(f"{expected}, as a list in JSON", "invalid")
+    elif slot.shape.form in (Form.DICT, Form.MODEL):
+        slot.refuse(f"{expected}, as a folder or an object in JSON", "invalid")
+    else:
+        slot.refuse(f"{expected} inside the JSON" if entry.is_in_json else expected, "invalid")
+
+
+# Unions
+
+
+def _fill_union(slot: Slot) -> Slot:
+    """Try each member of a union, and return the slot of the one that fits best."""
+    entry = slot.entries[-1]
+    if _is_folder(slot.shape, entry) and slot.shape.can_be_folder:
+        tries = [_fill(slot.for_member(member)) for member in slot.shape.members if member.can_be_folder]
+        best = min(tries, key=_misfit)
+        has_tag = any(shape.is_tag for _field, shape in best.shape.fields)
+        if isinstance(best.value, dict) and hasattr(best.shape.kind, "model_validate") and not has_tag:
+            # If pydantic got the dict, it might choose another member, and drop some keys.
+            build(best, best.shape.kind.model_validate, best.value, strict=False)
+        return best
+    json_value = untyped(entry.parsed())
+    for member in sorted(slot.shape.members, key=lambda member: _distance(member, json_value)):
+        tried = _fill(slot.for_member(member))
+        if not tried.all_faults():
+            return tried
+    _refuse_value(slot)
+    return slot
+
+
+def _misfit(tried: Slot) -> tuple[int, ...]:
+    """Rank the models of a union. A tag decides first, and then the number of unknown keys.
+
+    Faults come later, or a typo would silently choose a model that ignores the mistyped key.
+    """
+    wrong_tags = sum(bool(slot.faults) for slot in tried.inner.values() if slot.entries and slot.shape.is_tag)
+    unset = {name for name, slot in tried.inner.items() if not slot.entries}
+    missing = sum(each.is_required and each.name in unset for each, _shape in tried.shape.fields)
+    is_default = type(tried.default) is tried.shape.kind
+    return wrong_tags, len(tried.all_left_over()), not is_default, missing, len(tried.all_faults())
+
+
+def _distance(member: Shape, json_value: object) -> int:
+    """Rank the members of a union: the type of the JSON value, a similar type, text, any other."""
+    if member.kind is type(json_value):
+        return 0
+    if isinstance(json_value, list) and member.form in (Form.LIST, Form.TUPLE):
+        return 1
+    if (type(json_value) is int and member.kind is float) or json_value in member.choices:
+        return 1
+    return 2 if member.kind is str else 3
+
+
+# Lists, dicts and models
+
+
+def _fill_list(slot: Slot, items: Sequence[Entry]) -> None:
+    shape = slot.shape
+    item_shapes = shape.members if shape.form is Form.TUPLE else [shape.members[0]] * len(items)
+    if len(item_shapes) != len(items):
+        slot.refuse(f"expected {shape.name}, with {len(item_shapes)} items", "length")
+        return
+    for position, (item_shape, item) in enumerate(zip(item_shapes, items, strict=True)):
+        inner = slot.for_item(position, item_shape, [item], item.key)
+        inner.generated = None
+        slot.inner[position] = _fill(inner)
+    values = [inner.value for inner in slot.inner.values()]
+    slot.source = list
+    if slot.may_stay_unconverted:
+        slot.value = values
+        slot.attempt.unconverted[slot.field_path] = None
+    elif shape.is_left_to_pydantic and not all(isinstance(value, Hashable) for value in values):
+        slot.value = tuple(values) if shape.kind is tuple else values  # Its models are still dicts.
+    elif inspect.isabstract(shape.kind):
+        build(slot, set if issubclass(shape.kind, Set) else list, values)
+    elif shape.form is Form.TUPLE and shape.kind is not tuple:  # a NamedTuple
+        build(slot, shape.kind, *values)
+    else:
+        build(slot, shape.kind, values)
+
+
+def _fill_dict(slot: Slot) -> None:
+    shape = slot.shape.as_dict
+    name_shape, item_shape = shape.members
+    for entry in _parts_of(slot):
+        text, item = match_item(shape, entry)
+        name = _fill(slot.for_item(text, name_shape, [entry.part(text)], entry.key))
+        if name.all_faults():
+            slot.refuse(f"expected {name_shape.description} as a name in {shape.name}", "invalid_name", [entry])
+            continue
+        usual_key = entry.key if entry.is_in_json else slot.key_of(text)
+        slot.inner.setdefault(name.value, slot.for_item(name.value, item_shape, [], usual_key)).entries.append(item)
+    slot.inner = {name: _fill(inner) for name, inner in slot.inner.items()}
+    values = {name: inner.value for name, inner in slot.inner.items()}
+    slot.source = dict
+    if shape.is_left_to_pydantic or inspect.isabstract(shape.kind):
+        slot.value = values
+    elif shape.kind is defaultdict:
+        slot.value = defaultdict(getattr(slot.default, "default_factory", None), values)
+    else:
+        build(slot, shape.kind, values)
+
+
+def _fill_model(slot: Slot) -> None:
+    model = slot.shape
+    if defaults.ignores_arguments(model):
+        slot.refuse(f"{model.name}.settings_customise_sources must return init_settings, too", "ignored")
+    entries_by_field = _assign_to_fields(slot)
+    inherited = defaults.fields_of_default(model, slot.default)
+    left_to_class = defaults.fields_left_to_class(model, slot.default)
+    converted_again = defaults.fields_converted_again(model, slot.default)
+    outer_environment = slot.environment if model.is_left_to_pydantic else ()
+    environment = [*outer_environment, *defaults.environment_of(model)]
+    arguments: dict[str, Any] = {}
+    kept_defaults: dict[str, Any] = {}
+    for each, shape in model.fields:
+        inner = slot.for_field(each, shape, entries_by_field[each.name])
+        inner.environment = defaults.environment_of_field(environment, each)
+        if inner.entries:
+            inner.default = inherited[each.name] if each.name in inherited else _default_of(inner, each)
+            inner.shape = narrowed_to_default(shape, inner.default)
+            inner = _fill(inner)
+            set_argument(arguments, each.argument, inner.value)
+        elif each.name not in inherited and (kept := _kept_default(slot, inner, each)) is not None:
+            kept_defaults[each.name] = kept
+        elif each.name in left_to_class or defaults.environment_of_field(outer_environment, each):
+            pass  # The model or an enclosing BaseSettings fills this field.
+        elif each.name in converted_again:
+            inner.refuse(f"expected {shape.name}, because {model.name} would convert its default twice", "missing")
+        elif each.name in inherited:
+            set_argument(arguments, each.argument, inherited[each.name])
+        elif slot.default is defaults.UNKNOWN_DEFAULT:
+            inner.refuse(f"expected {shape.name}, because the default {model.name} cannot be computed", "missing")
+        elif each.is_required and not model.is_left_to_pydantic:  # pydantic may find it elsewhere.
+            inner.refuse_as_missing()
+        slot.inner[each.name] = inner
+    _build_model(slot, arguments, kept_defaults)
+
+
+def _build_model(slot: Slot, arguments: dict[str, Any], kept_defaults: Mapping[str, Any]) -> None:
+    kept_names = kept_defaults.keys() - defaults.fields_set_by_own_code(slot.shape, arguments, kept_defaults)
+    for each, _shape in slot.shape.fields:
+        if each.name in kept_names:
+            set_argument(arguments, each.argument, kept_defaults[each.name])
+    slot.source = slot.shape.kind
+    if slot.shape.is_left_to_pydantic:
+        slot.value = arguments
+    else:
+        build(slot, slot.shape.kind, **arguments)
+
+
+def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
+    """Return the entries of each field of a model, and record the others as left over."""
+    all_matches = []
+    preferred: dict[tuple[str, int], int] = {}
+    for entry in _parts_of(slot):
+        matches = match_fields(slot.shape, entry)
+        all_matches.append(matches)
+        if not matches:
+            slot.left_over.append(entry)
+        for found in matches:
+            place = (found.field.name, entry.layer)
+            preferred[place] = min(found.preference, preferred.get(place, found.preference))
+    entries_by_field = defaultdict(list)
+    for matches in all_matches:
+        for found in matches:
+            # A shared alias is a fallback, and no duplicate of an earlier alias.
+            if len(matches) == 1 or found.preference == preferred[found.field.name, found.entry.layer]:
+                entries_by_field[found.field.name].append(found.entry)
+    return entries_by_field
+
+
+# Random defaults
+
+
+def _default_of(slot: Slot, each: ModelField) -> Any:
+    """Return the default of a field, of which keys may set a part."""
+    kept = _generated_default(slot, each) if slot.shape.can_be_folder else None
+    return defaults.default_of(each, slot.shape) if kept is None else kept
+
+
+def _generated_default(slot: Slot, each: ModelField) -> Any:
+    return None if slot.generated is None else slot.generated.default_at(slot.path, each, slot.shape)
+
+
+def _kept_default(model: Slot, slot: Slot, each: ModelField) -> Any:
+    """Return the argument that keeps the random default of an unset field, or else None."""
+    is_made_by_class = slot.shape.form is Form.MODEL and (each.default_factory is slot.shape.kind or slot.environment)
+    kept = _with_kept_defaults(slot) if is_made_by_class else _kept_value(model, slot, each)
+    if kept is not None and each.is_checked and not each.is_default_treated_as_argument:
+        slot.attempt.has_kept_checked_default = True
+        return kept if slot.attempt.keeps_checked_defaults else None
+    return kept
+
+
+def _kept_value(model: Slot, slot: Slot, each: ModelField) -> Any:
+    kept = _generated_default(slot, each)
+    if kept is None or defaults.is_set_by([*model.environment, *defaults.sources_of(model.shape)], each):
+        return None  # An argument would override the variable.
+    if isinstance(model.default, model.shape.kind) and not each.is_checked:
+        return getattr(model.default, each.name)  # The program had this value before a key set a part.
+    return kept
+
+
+def _with_kept_defaults(slot: Slot) -> Any:
+    """Return a model that no key sets, if it has a random default at some depth, or else None."""
+    # BaseSettings merges its variables only into a dict.
+    can_merge = all(slot.shape.is_left_to_pydantic and isinstance(part, dict) for part in slot.environment)
+    if slot.generated is None or not can_merge:
+        return None
+    is_random = any(slot.generated.is_random(nested.field, nested.shape) for nested in nested_fields(slot.shape))
+    return _fill(slot).value if is_random else None

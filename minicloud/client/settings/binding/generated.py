@@ -1,0 +1,95 @@
+"""Keeps a random default, such as a signing key, for as long as the settings run.
+
+Each change of the keys builds a new instance of the model, which would call each factory again. So
+the conversion passes the factory's first result as an argument. It keeps only a text, bytes, a
+secret or a UUID that differs between two calls. A time, such as ``loaded_at``, goes on changing.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any
+from uuid import UUID
+
+from minicloud.client.settings.binding.faults import REFUSALS
+from minicloud.client.settings.binding.fields import ModelField
+from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.scalars import is_text_type
+
+
+class Generated:
+    """The first results of the factories that give another text or UUID each time."""
+
+    def __init__(self) -> None:
+        self._values: dict[tuple[object, ...], Any] = {}
+        self._is_random: dict[object, bool] = {}
+        """For each factory that has been tried."""
+
+    def is_random(self, each: ModelField, shape: Shape) -> bool:
+        """Return whether a field has a factory whose result is kept."""
+        if each.default_factory is None or each.default_factory is shape.kind:
+            return False
+        identity = (id(each.default_factory), each.name, shape.name)  # A factory may be unhashable.
+        if identity not in self._is_random:
+            self._is_random[identity] = _random_result(each, shape) is not None
+        return self._is_random[identity]
+
+    def default_at(self, path: tuple[object, ...], each: ModelField, shape: Shape) -> Any:
+        """Return the default that the field at a path keeps, or None if it is left to its class.
+
+        If a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
+        """
+        if each.default_factory is None or each.default_factory is shape.kind:
+            return None
+        if path not in self._values:
+            self._values[path] = _random_result(each, shape)
+        return self._values[path]
+
+
+def _random_result(each: ModelField, shape: Shape) -> Any:
+    if each.default_factory is None or not _may_be_random(shape):
+        return None
+    try:
+        one, other = each.default_factory(), each.default_factory()
+        # pydantic validates an argument, but usually not a default, which may have any type.
+        can_be_passed = each.is_default_treated_as_argument or _is_instance(one, shape)
+        return one if can_be_passed and _differ_at_random(shape, one, other) else None
+    except REFUSALS:  # A factory that takes the other fields must follow them.
+        return None
+
+
+def _may_be_random(shape: Shape) -> bool:
+    if shape.form is Form.UNION:
+        return any(map(_may_be_random, shape.members))
+    return shape.form in (Form.ANY, Form.MODEL) or _is_kept_type(shape.kind)
+
+
+def _is_kept_type(kind: object) -> bool:
+    return is_text_type(kind) or (isinstance(kind, type) and issubclass(kind, UUID))
+
+
+def _is_instance(value: object, shape: Shape) -> bool:
+    if shape.form is Form.UNION:
+        return any(_is_instance(value, member) for member in shape.members)
+    return isinstance(shape.kind, type) and isinstance(value, shape.kind)
+
+
+def _differ_at_random(shape: Shape, one: object, other: object) -> bool:
+    if shape.form is Form.MODEL:
+        return any(
+            _differ_at_random(inner, getattr(one, each.name), getattr(other, each.name))
+            for each, inner in shape.fields
+            if hasattr(one, each.name) and hasattr(other, each.name)
+        )
+    return _is_kept_type(type(one)) and one != other and not _is_time(one)
+
+
+def _is_time(value: object) -> bool:
+    """Return whether this is a time as text, such as ``datetime.now().isoformat()``."""
+    if not isinstance(value, str) or ":" not in value:
+        return False
+    try:
+        datetime.fromisoformat(value)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,143 @@
+"""The place of one value in the settings. It remembers its keys, so that a fault can name them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence, Set
+from typing import Any
+
+from attrs import define, evolve, field
+
+from minicloud.client.settings.binding.faults import Fault
+from minicloud.client.settings.binding.fields import ModelField
+from minicloud.client.settings.binding.generated import Generated
+from minicloud.client.settings.binding.matching import Entry
+from minicloud.client.settings.binding.model_types import Shape
+
+SlotPath = tuple[object, ...]
+"""Tells a slot from all others, in every conversion for the same model."""
+
+
+@define(kw_only=True, eq=False)
+class Attempt:
+    """What all slots share in one attempt to build the model."""
+
+    converted: Set[SlotPath] = frozenset()
+    """The fields whose validators could not use an unconverted value in an earlier attempt."""
+    unconverted: dict[SlotPath, None] = field(factory=dict, init=False)
+    """The fields whose validators have got an unconverted value in this attempt, in their order."""
+    keeps_checked_defaults: bool = True
+    """Whether to keep a random default even if that subjects it to checks that it usually skips."""
+    has_kept_checked_default: bool = field(default=False, init=False)
+
+
+@define(eq=False, repr=False)
+class Slot:
+    """A model, one of its fields, or an item of a list or a dict."""
+
+    shape: Shape
+    entries: list[Entry]
+    """The entries that set the value or its parts, in the order of their layers."""
+    usual_key: str
+    """The key that a message names if there is no entry."""
+    attempt: Attempt
+    generated: Generated | None = None
+    """None inside a list, whose items have no identity."""
+    path: SlotPath = ()
+    field_path: SlotPath = ()
+    """The path of the innermost field. The items of a field are converted all together, or not."""
+    is_for_validator: bool = False
+    """Whether a field's "before" validator will see the value."""
+    must_convert: bool = False
+    default: Any = None
+    """The default value. If it is a model, it provides the fields that no entry sets."""
+    environment: Sequence[Any] = ()
+    """What the sources of an enclosing BaseSettings have for this value. They override ``default``."""
+    label: str = ""
+    """The field, such as ``Db.port``."""
+    value: Any = field(default=None, init=False)
+    source: object = field(default=None, init=False)
+    """What ``value`` was made from, apart from the inner slots."""
+    inner: dict[object, Slot] = field(factory=dict, init=False)
+    """The slots of the fields or items, under their names or positions."""
+    faults: list[Fault] = field(factory=list, init=False)
+    suspended_fault: Fault | None = field(default=None, init=False)
+    """Why we cannot read the value. This counts only if no validator can read it, either."""
+    left_over: list[Entry] = field(factory=list, init=False)
+    """The entries that have turned out to set nothing."""
+
+    @property
+    def may_stay_unconverted(self) -> bool:
+        """Whether a validator wants the value unconverted, and has not failed with that before."""
+        return self.is_for_validator and not self.must_convert
+
+    def for_field(self, each: ModelField, shape: Shape, entries: list[Entry]) -> Slot:
+        """Return a new slot for a field of this model."""
+        path = (*self.path, self.shape.kind, each.name)
+        is_checked_later = self.shape.is_left_to_pydantic  # Any other constructor takes values on trust.
+        return Slot(
+            shape,
+            entries,
+            self.key_of(each.name),
+            self.attempt,
+            generated=self.generated,
+            path=path,
+            field_path=path,
+            is_for_validator=is_checked_later and self.is_for_validator,
+            must_convert=path in self.attempt.converted,
+            label=f"{self.shape.name}.{each.name}",
+        )
+
+    def for_item(self, name: object, shape: Shape, entries: list[Entry], usual_key: str) -> Slot:
+        """Return a new slot for an item of this list or dict."""
+        path = (*self.path, name)
+        return evolve(
+            self, shape=shape, entries=entries, usual_key=usual_key, path=path, default=None, environment=(), label=""
+        )
+
+    def for_member(self, member: Shape) -> Slot:
+        """Return a new slot that tries a member of this union. It converts, to see if that fits."""
+        return evolve(self, shape=member, is_for_validator=False, must_convert=True)
+
+    def of_field(self, each: ModelField) -> Slot:
+        """Return the slot that a field of this model has got."""
+        return self.inner[each.name]
+
+    def at(self, step: object) -> Slot | None:
+        """Return the inner slot that a step in the location of pydantic's error names."""
+        by_alias = (each for each, _shape in self.shape.fields if step in each.argument[-1:])
+        return self.inner.get(next((each.name for each in by_alias), step))
+
+    def key_of(self, name: str) -> str:
+        """Return the usual key of a field or an item. Inside JSON, that is the key of the JSON."""
+        if self.entries and self.entries[-1].rest is None:
+            return self.entries[-1].key
+        if self.entries and self.entries[-1].is_in_json:
+            return self.usual_key
+        return f"{self.usual_key.removesuffix('/')}/{name}" if self.usual_key else name
+
+    def all_slots(self) -> Iterator[Slot]:
+        """Yield this slot, and all slots in it."""
+        yield self
+        for slot in self.inner.values():
+            yield from slot.all_slots()
+
+    def all_faults(self) -> list[Fault]:
+        """Return the faults of this slot, and of all slots in it."""
+        return [fault for slot in self.all_slots() for fault in slot.faults]
+
+    def all_left_over(self) -> list[Entry]:
+        """Return the left-over entries of this slot, and of all slots in it."""
+        return [entry for slot in self.all_slots() for entry in slot.left_over]
+
+    def fingerprint(self) -> object:
+        """Return an object that is equal for slots whose values were made from the same input."""
+        return self.source, [(name, slot.fingerprint()) for name, slot in self.inner.items()]
+
+    def refuse(self, text: str, code: str, culprits: Iterable[Entry] = (), *, is_type_error: bool = False) -> None:
+        """Record a fault. Without ``culprits``, any of the slot's entries may be the cause."""
+        keys = tuple(dict.fromkeys(entry.key for entry in culprits or self.entries)) or (self.usual_key,)
+        self.faults.append(Fault(keys, text, code, is_ambiguous=not culprits, is_type_error=is_type_error))
+
+    def refuse_as_missing(self) -> None:
+        """Record that a required field has no entry."""
+        self.refuse(f"expected {self.shape.description} for {self.label}, which has no default", "missing")

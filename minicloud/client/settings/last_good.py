@@ -1,0 +1,263 @@
+"""Accepts or refuses each state of the keys, keeps the last valid settings, and logs the news."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from math import inf
+from typing import Any
+
+from attrs import define, evolve, field, frozen
+
+from minicloud.client.errors import ClientError, InvalidSettings
+from minicloud.client.settings.binding.conversion import Conversion, convert
+from minicloud.client.settings.binding.faults import Fault, explain, list_keys
+from minicloud.client.settings.binding.generated import Generated
+from minicloud.client.settings.binding.model_types import Shape
+from minicloud.client.settings.binding.names import expiring_hints
+from minicloud.client.settings.cache import SettingsCache
+from minicloud.client.settings.prefix_reader import PrefixState, revision_of_change
+
+_log = logging.getLogger("minicloud")
+
+
+@frozen(kw_only=True)
+class Status:
+    """What a process has made of the keys. It is replaced as a whole, so readers need no lock."""
+
+    accepted: PrefixState | None = None
+    """The last keys that were valid."""
+    accepted_conversion: Conversion = field(factory=Conversion)
+    accepted_revision: int = 0
+    newest: PrefixState | None = None
+    """The keys as the cluster last showed them, even if they are invalid."""
+    newest_conversion: Conversion = field(factory=Conversion)
+    newest_revision: int = 0
+    """The revision of the change that has led to ``newest``."""
+    refusal: InvalidSettings | None = None
+    """Set while the newest keys are invalid."""
+    unknown_keys: tuple[str, ...] = ()
+    """The newest keys that no field takes, in the order of the record's ``unknown_keys``."""
+    expiry_hints: Mapping[str, str] = field(factory=dict)
+    """The result of ``Keeper.expiry_hint`` for each key that expires."""
+    may_lack_valid_change: bool = False
+    """Whether a forked child has found only invalid keys, which have changed since the fork."""
+
+    @property
+    def settings(self) -> Any:
+        """The instance of the model that the program uses."""
+        return self.accepted_conversion.settings
+
+    @property
+    def has_settings(self) -> bool:
+        """Whether any keys were valid so far."""
+        return self.accepted is not None
+
+    @property
+    def hints(self) -> list[str]:
+        """One sentence for each key that sets no field, although it seems meant to."""
+        return [*self.newest_conversion.hints, *filter(None, self.expiry_hints.values())]
+
+    def changed_keys(self) -> set[str]:
+        """Return the keys in which the newest state differs from the accepted one."""
+        return _differing_keys(self.accepted, self.newest)
+
+    def accepting(self, state: PrefixState, conversion: Conversion, revision: int) -> Status:
+        """Return a status in which the program uses these valid keys."""
+        if conversion.fingerprint == self.accepted_conversion.fingerprint:  # Wake no ``wait``.
+            conversion = evolve(conversion, settings=self.settings)
+        return evolve(
+            self,
+            accepted=state,
+            accepted_conversion=conversion,
+            accepted_revision=revision,
+            may_lack_valid_change=False,
+        )
+
+
+@define(eq=False)
+class Keeper:
+    """Holds the ``status`` of the settings in one process."""
+
+    _model: Shape
+    _prefixes: Sequence[str]
+    _may_be_empty: Collection[str]
+    _cache: SettingsCache | None = None
+    _refuse_unknown: bool = False
+    status: Status = field(factory=Status)
+    _generated: Generated = field(factory=Generated)
+    _parents_cache: SettingsCache | None = None
+    """In a forked child, the cache that it only reads."""
+    _forked_with: PrefixState | None = None
+    """In a forked child that no cache helps, the keys at the fork. None after its first read."""
+
+    @property
+    def label(self) -> str:
+        """Names the settings in messages, as in "The settings under 'shop/' are stale"."""
+        return "under " + " and ".join(map(repr, self._prefixes))
+
+    def for_child(self) -> Keeper:
+        """Return a copy for a forked child, which leaves the writing of the cache to its parent.
+
+        The fork may have been hours ago. If the keys are invalid now, only the parent's cache has
+        the valid changes of those hours.
+        """
+        inherited = self.status
+        child = evolve(self, cache=None, parents_cache=self._cache or self._parents_cache)
+        cached = child._with_parents_cache(inherited, until=inf)
+        if cached is None:
+            child._forked_with = self._forked_with or inherited.newest or inherited.accepted
+        elif cached is not inherited:
+            child.status = evolve(cached, newest=None, refusal=None)  # Both are older than the cache.
+        return child
+
+    def take(self, state: PrefixState) -> None:
+        """Accept or refuse the newest keys. Refused keys are tried again, but valid ones are not."""
+        old = evolve(self.status, expiry_hints=self._expiry_hints_for(state))
+        _log_new_hints(self.status, old)
+        if old.refusal is None and _is_same(old.newest, state):
+            self.status = evolve(old, accepted=state, newest=state)
+        elif self._forked_with is not None and _has_changed_since(self._forked_with, state):
+            self._judge(evolve(old, may_lack_valid_change=True), state)
+        else:
+            self._judge(old, state)
+        self._forked_with = None
+
+    def retry(self) -> None:
+        """Try the refused keys again."""
+        assert self.status.newest is not None, "a refusal follows a read"
+        self._judge(self.status, self.status.newest)
+
+    def expiry_hint(self, key: str) -> str:
+        """Return the warning for a key that expires. It is empty if no field would take the key."""
+        return "".join(expiring_hints(self._model, self._prefixes, [key]))
+
+    def _expiry_hints_for(self, state: PrefixState) -> dict[str, str]:
+        known = self.status.expiry_hints
+        return {key: known[key] if key in known else self.expiry_hint(key) for key in sorted(state.temporary_keys)}
+
+    def _judge(self, old: Status, state: PrefixState) -> None:
+        conversion = self._convert(state)
+        revision = old.newest_revision if _is_same(old.newest, state) else revision_of_change(state, old.newest)
+        new = evolve(
+            old,
+            newest=state,
+            newest_conversion=conversion,
+            newest_revision=revision,
+            refusal=None,
+            unknown_keys=_rank_unknown_keys(conversion, state, old),
+        )
+        if conversion.faults:
+            new = self._with_parents_cache(new, until=state.revision) or new
+            new = evolve(new, refusal=InvalidSettings(explain(conversion.faults, new.changed_keys())))
+        else:
+            new = new.accepting(state, conversion, revision)
+            if self._cache is not None:
+                self._cache.save(state)
+        self._log_news(old, new)
+        self.status = new
+
+    def _with_parents_cache(self, status: Status, until: float) -> Status | None:
+        """Return a status that is not behind the parent's cache, or None if no cache can help.
+
+        A cache from after the revision ``until`` is not used: the keys on their way to us would
+        take the settings back again.
+        """
+        saved = None if self._parents_cache is None else self._parents_cache.read_again()
+        if saved is None or status.accepted is None:
+            return None
+        if saved.values == status.accepted.values:
+            return status
+        if not status.accepted.revision < saved.revision <= until:
+            return None
+        conversion = self._convert(saved)
+        if conversion.faults:
+            return None
+        return status.accepting(saved, conversion, revision_of_change(saved, status.accepted))
+
+    def fall_back_to_cache(self, problem: ClientError) -> None:
+        """Start with the cached keys. Raise ``problem`` if there are none that fit the model."""
+        cache = self._cache
+        if cache is None:
+            raise problem
+        if cache.state is None:
+            problem.add_note(f"The cache {cache.file!r} cannot help: {cache.why_empty}")
+            raise problem
+        conversion = self._convert(cache.state)
+        if conversion.faults:  # The model may have changed since the file was written.
+            problem.add_note(f"The cache {cache.file!r} cannot help: {explain(conversion.faults)}")
+            raise problem
+        revision = revision_of_change(cache.state, None)
+        _log.warning("Starting with the settings of revision %d from the cache %r: %s", revision, cache.file, problem)
+        self.status = self.status.accepting(cache.state, conversion, revision)
+
+    def maintain_cache(self, servers: tuple[str, ...]) -> None:
+        """Repeat a write of the cache that has failed, and record the client's current servers."""
+        if self._cache is not None:
+            self._cache.retry()
+            self._cache.move_to(servers)
+
+    def _convert(self, state: PrefixState) -> Conversion:
+        conversion = convert(self._model, state.values, self._may_be_empty, generated=self._generated)
+        if not self._refuse_unknown:
+            return conversion
+        return evolve(conversion, faults=(*conversion.faults, *_unknown_as_faults(conversion, self._model)))
+
+    def _log_news(self, old: Status, new: Status) -> None:
+        before = old.newest_conversion
+        now = new.newest_conversion
+        if old.has_settings and not set(now.faults) <= set(before.faults):
+            _log.warning("Keeping the settings of revision %d, because of %s", new.accepted_revision, new.refusal)
+        if old.refusal is not None and new.refusal is None:
+            _log.info("The settings %s are valid again.", self.label)
+        if not self._refuse_unknown:  # Otherwise, the refusal names these keys.
+            self._log_unknown_keys(before, now)
+        _log_new_hints(old, new)
+        if gone := old.accepted_conversion.used_keys - _values_of(new.accepted).keys():
+            _log.warning("These settings were deleted or now expire, so they no longer count: %s.", list_keys(gone))
+
+    def _log_unknown_keys(self, before: Conversion, now: Conversion) -> None:
+        if unknown := now.unknown_keys - before.unknown_keys:
+            _log.warning("No field of %s takes %s.", self._model.name, ", ".join(map(repr, sorted(unknown))))
+        if unknown := now.partly_unknown_keys - before.partly_unknown_keys:
+            _log.warning("The JSON in %s has a name that no field of %s takes.", list_keys(unknown), self._model.name)
+
+
+def _log_new_hints(old: Status, new: Status) -> None:
+    for hint in sorted(set(new.hints) - set(old.hints)):
+        _log.warning("%s.", hint)
+
+
+def _unknown_as_faults(conversion: Conversion, model: Shape) -> Iterator[Fault]:
+    for key in sorted(conversion.unknown_keys):
+        yield Fault((key,), f"no field of {model.name} takes this name", "unknown")
+    for key in sorted(conversion.partly_unknown_keys):
+        yield Fault((key,), f"the JSON has a name that no field of {model.name} takes", "unknown")
+
+
+def _is_same(old: PrefixState | None, new: PrefixState) -> bool:
+    return old is not None and old.values == new.values
+
+
+def _has_changed_since(old: PrefixState, new: PrefixState) -> bool:
+    """Return whether the keys have changed, even if a later change has brought their values back."""
+    return old.values != new.values or new.written_at > old.revision
+
+
+def _rank_unknown_keys(conversion: Conversion, state: PrefixState, old: Status) -> tuple[str, ...]:
+    """Return the unknown keys that a hint names, and then the others, the last changed first."""
+    just_changed = sorted(_differing_keys(old.newest, state))
+    by_age = dict.fromkeys((*just_changed, *old.unknown_keys, *sorted(conversion.unknown_keys)))
+    unknown = [key for key in by_age if key in conversion.unknown_keys]
+    hints = "".join(conversion.hints)
+    return tuple(sorted(unknown, key=lambda key: repr(key) not in hints))
+
+
+def _differing_keys(one: PrefixState | None, other: PrefixState | None) -> set[str]:
+    differences = _values_of(one).items() ^ _values_of(other).items()
+    return {key for key, _value in differences}
+
+
+def _values_of(state: PrefixState | None) -> dict[str, bytes]:
+    by_prefix = {} if state is None else state.values
+    return {key: value for values in by_prefix.values() for key, value in values.items()}

@@ -1,0 +1,280 @@
+"""Decides which servers, token and CA to use, for ``cloudctl`` and the clients' ``from_env``.
+
+Together, these three are called the *connection*. A *client folder* is a folder that stores a
+connection in files; ``cloudctl init`` writes one.
+
+The servers and the token each come from the first of these sources that has them:
+
+1. an option or an argument
+2. the folder of ``--client``
+3. the variables MINICLOUD_SERVER and AUTH_TOKEN
+4. the folder of MINICLOUD_CLIENT, unless ``--client`` names one
+
+Two rules keep a token from being sent to the wrong place:
+
+- If the folder's servers use HTTPS, its token never goes over plain HTTP, and an address without a
+  scheme means HTTPS.
+- When ``cloudctl`` starts a program, it can hand its connection to that program in the environment
+  variables above. If the program selects a different client folder, the variables that ``cloudctl``
+  has set are ignored. The module ``handover`` says which variables those are.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from attrs import field, frozen
+
+from minicloud.client_config.client_folder import (
+    NO_FOLDER,
+    TOKEN_FILE,
+    ClientFolder,
+    CredentialFile,
+    read_client_folder,
+)
+from minicloud.client_config.inherited import Handover
+from minicloud.client_config.token_file import read_token_file
+from minicloud.common.addresses import DEFAULT_SERVER
+from minicloud.common.limits import is_token
+from minicloud.common.secret_text import SecretText
+from minicloud.parsing.secret_lines import first_of
+
+SERVER_VARIABLE = "MINICLOUD_SERVER"
+TOKEN_VARIABLE = "AUTH_TOKEN"
+CLIENT_VARIABLE = "MINICLOUD_CLIENT"
+VARIABLES = (SERVER_VARIABLE, TOKEN_VARIABLE, CLIENT_VARIABLE)
+
+OUTER_VARIABLE = "CLOUDCTL_OUTER_SERVER"
+"""The variable that tells a child program which servers its parent cloudctl uses.
+
+cloudctl sets it when it starts a program without handing over its connection, unless its servers
+include the default server. Only ``fallback_warning`` reads it.
+"""
+
+_DESCRIPTOR_PATHS = ("/dev/stdin", "/dev/fd/", "/proc/self/")
+"""A path with one of these prefixes refers to a different file in each process."""
+
+
+class HttpsToken(SecretText):
+    """A token that the clients send only over HTTPS."""
+
+    __slots__ = ()
+
+
+@frozen(kw_only=True)
+class ChosenCluster:
+    """How to reach a cluster."""
+
+    servers: tuple[str, ...]
+    """The address of each server. The addresses have not been validated yet."""
+    token: str = field(default="", repr=False)
+    folder: ClientFolder = NO_FOLDER
+    """The client folder, or NO_FOLDER. If the folder's servers or token were chosen, they have
+    already been copied into ``servers`` and ``token``.
+    """
+    servers_source: str = ""
+    """The option, variable or folder from which the servers come, for messages. Empty if the
+    default server is used.
+    """
+    token_source: str = ""
+    token_file: CredentialFile | None = None
+    follows_folder: bool = False
+    """Whether the servers came from the folder, directly or through a parent cloudctl."""
+    known_credentials: frozenset[str] = frozenset()
+    """The checksums of the tokens and CA certificates that are known to belong to the servers.
+    Empty if the servers have just been read from the folder, together with its token and CA.
+    """
+
+    @property
+    def ca_file(self) -> str | None:
+        """The file with the CAs to trust. None if the system's CAs apply, or if no server uses
+        HTTPS.
+        """
+        return self.folder.ca_file if any(map(is_https, self.servers)) else None
+
+    @property
+    def sendable_token(self) -> str:
+        """The token that may be sent to these servers.
+
+        It is empty if the token is restricted to HTTPS and one of the servers uses plain HTTP.
+        """
+        is_held_back = isinstance(self.token, HttpsToken) and not all(map(is_https, self.servers))
+        return "" if is_held_back else self.token
+
+    @property
+    def cluster_name(self) -> str:
+        """The servers and where they come from, for use in a message."""
+        addresses = ",".join(self.servers)
+        return f"{addresses} (from {self.servers_source})" if self.servers_source else addresses
+
+
+def choose(
+    environ: Mapping[str, str],
+    *,
+    servers: str | Iterable[str] | None = None,
+    token: str | None = None,
+    token_path: str | None = None,
+    folder_name: str | None = None,
+) -> ChosenCluster:
+    """Choose the connection from the environment and the given options. Raises ValueError."""
+    variables = variables_that_count(environ, folder_name)
+    path = folder_name or variables.get(CLIENT_VARIABLE)
+    handover = Handover.read(environ)
+    passed_file = handover.token_file(variables.get(TOKEN_VARIABLE, ""))
+    # If a parent cloudctl has handed us the token, tolerate an invalid token file in the folder.
+    # The operator may be rewriting that file right now, and we already have a token to work with.
+    needs_valid_token = passed_file is None or bool(folder_name)
+    folder = read_client_folder(path, needs_valid_token=needs_valid_token) if path else NO_FOLDER
+    explicit_folder = folder if folder_name else NO_FOLDER
+
+    known_credentials: frozenset[str] = frozenset()
+    if servers is not None:
+        servers_source = "--server"
+        follows_folder = False
+    elif SERVER_VARIABLE in variables and not explicit_folder.servers:
+        servers = variables[SERVER_VARIABLE]
+        servers_source = SERVER_VARIABLE
+        follows_folder = bool(path) and handover.has_folder(folder.path) and handover.has_folder_servers(servers)
+        known_credentials = handover.known_credentials()
+    else:
+        servers = folder.servers or DEFAULT_SERVER
+        servers_source = folder.path
+        follows_folder = bool(path)
+
+    if token is not None:
+        token_source = "an argument"
+        token_file = None
+    elif token_path is not None:
+        token = read_token_file(token_path)
+        token_source = "--token-file"
+        token_file = named_file(token_path, folder)
+    elif TOKEN_VARIABLE in variables and not explicit_folder.token:
+        token = _token_in_variable(variables[TOKEN_VARIABLE])
+        token_source = TOKEN_VARIABLE
+        token_file = passed_file
+    else:
+        token = folder.token
+        token_source = folder.path
+        token_file = CredentialFile(os.path.join(folder.path, TOKEN_FILE), folder.servers) if path else None
+
+    uses_https = any(map(is_https, _split(folder.servers)))
+    # Decide by the token's value, not by its source, because a script may have copied the folder's
+    # token into AUTH_TOKEN.
+    if token and ((uses_https and token == folder.token) or handover.has_https_token(token)):
+        token = HttpsToken(token)
+    return ChosenCluster(
+        servers=addresses_in(servers, folder.servers),
+        token=token,
+        folder=folder,
+        servers_source=servers_source,
+        token_source=token_source,
+        token_file=token_file,
+        follows_folder=follows_folder,
+        known_credentials=known_credentials,
+    )
+
+
+def named_file(name: str | os.PathLike[str] | None, folder: ClientFolder) -> CredentialFile | None:
+    """Return the file that an option or an argument names, so that it can be reread later.
+
+    Return None if no file is named, or if it can be read only once, like a pipe.
+    """
+    if not name:
+        return None
+    path = Path(os.fsdecode(name)).absolute()
+    if str(path).startswith(_DESCRIPTOR_PATHS) or not path.is_file():
+        return None
+    is_in_folder = str(path.parent) == folder.path
+    return CredentialFile(str(path), folder.servers if is_in_folder else "")
+
+
+def fallback_warning(environ: Mapping[str, str], connection: ChosenCluster) -> str:
+    """Return a warning if this program uses the default server, but its parent cloudctl does not.
+
+    Otherwise, return an empty string.
+    """
+    outer_servers = environ.get(OUTER_VARIABLE)
+    if connection.servers_source or not outer_servers:
+        return ""
+    return (
+        f"this program uses the default, {DEFAULT_SERVER}, but the cloudctl that has started it uses "
+        f"{outer_servers}. Give that cloudctl --pass-connection"
+    )
+
+
+def variables_that_count(environ: Mapping[str, str], folder_name: str | None = None) -> dict[str, str]:
+    """Return the connection variables that are set, except those that must be ignored.
+
+    A variable is ignored if a parent cloudctl has set it, and this program has since selected a
+    different client folder.
+    """
+    variables = {name: environ[name] for name in VARIABLES if environ.get(name, "").strip()}
+    handover = Handover.read(environ)
+    path = folder_name or variables.get(CLIENT_VARIABLE)
+    if not path or handover.has_folder(path):
+        return variables
+    return {name: text for name, text in variables.items() if not handover.has_variable(name, text)}
+
+
+def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> dict[str, str]:
+    """Return a copy of the environment that gives a child program exactly this connection."""
+    values = {
+        SERVER_VARIABLE: ",".join(connection.servers),
+        TOKEN_VARIABLE: connection.sendable_token,
+        CLIENT_VARIABLE: connection.folder.path,
+    }
+    passed = {name: text for name, text in values.items() if text}
+    set_by_user = _variables_set_by_user(environ)
+    handover = _handover_of(connection)
+    for name, text in passed.items():
+        if set_by_user.get(name) != text:
+            handover.add_variable(name, text)
+    # Keep empty variables. They select nothing, and a script under ``set -u`` would fail if they
+    # were unset.
+    others = {name: text for name, text in environ.items() if name not in VARIABLES or not text}
+    return others | passed | handover.as_variable()
+
+
+def _handover_of(connection: ChosenCluster) -> Handover:
+    handover = Handover()
+    handover.add_folder(connection.folder.path)
+    if isinstance(connection.token, HttpsToken):
+        handover.add_https_token(connection.token)
+    if connection.token_file is not None and connection.sendable_token:
+        handover.add_token_file(connection.token, connection.token_file)
+    if connection.follows_folder:
+        handover.add_folder_servers(",".join(connection.servers))
+        handover.add_known_credentials(connection.known_credentials)
+    return handover
+
+
+def _variables_set_by_user(environ: Mapping[str, str]) -> dict[str, str]:
+    handover = Handover.read(environ)
+    return {name: text for name, text in environ.items() if name in VARIABLES and not handover.has_variable(name, text)}
+
+
+def is_https(server: str) -> bool:
+    """Return whether an address has the scheme of HTTPS."""
+    return server.lower().startswith("https://")
+
+
+def addresses_in(servers: str | Iterable[str], folder_servers: str) -> tuple[str, ...]:
+    """Split lists of addresses. If the folder's servers use HTTPS, that is the default scheme."""
+    if any(map(is_https, _split(folder_servers))):
+        return tuple(each if "://" in each else f"https://{each}" for each in _split(servers))
+    return _split(servers)
+
+
+def _split(servers: str | Iterable[str]) -> tuple[str, ...]:
+    lists = [servers] if isinstance(servers, str) else servers
+    return tuple(address.strip() for each in lists for address in each.split(",") if address.strip())
+
+
+def _token_in_variable(text: str) -> str:
+    token = first_of(text.strip())
+    if not is_token(token):
+        expected = "a token: one line of printable ASCII without spaces"
+        raise ValueError(f"the environment variable {TOKEN_VARIABLE} must contain {expected}")
+    return token

@@ -1,0 +1,105 @@
+"""The record of what ``cloudctl`` has passed to a program that it starts.
+
+``cloudctl`` passes its connection in the same environment variables that a user can set. With this
+record, a client in the program can tell the two apart. Other releases read the record, too, so the
+names in its JSON must not change.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from hashlib import sha256
+
+from attrs import asdict, define, field
+
+from minicloud.client_config.client_folder import CredentialFile
+
+HANDOVER_VARIABLE = "CLOUDCTL_PASSED"
+
+_CHECKSUM_DIGITS = 8
+"""The length of a checksum: enough to notice a change, but too short to reveal a token."""
+
+
+@define
+class Handover:
+    """The content of HANDOVER_VARIABLE. It holds checksums in place of tokens and other values."""
+
+    _fields: dict[str, object] = field(factory=dict)
+
+    @classmethod
+    def read(cls, environ: Mapping[str, str]) -> Handover:
+        """Return the parent's record, which is empty if there is none. Raises ValueError."""
+        try:
+            fields = json.loads(environ.get(HANDOVER_VARIABLE) or "{}")
+        except (ValueError, RecursionError):
+            fields = None
+        if not isinstance(fields, dict):  # Ignoring a damaged record could lead to the wrong cluster.
+            raise ValueError(f"the environment variable {HANDOVER_VARIABLE} is not as cloudctl has set it; unset it")
+        return cls(fields)
+
+    def as_variable(self) -> dict[str, str]:
+        """Return the variable to add to the program's environment."""
+        return {HANDOVER_VARIABLE: json.dumps(self._fields)}
+
+    def add_variable(self, name: str, value: str) -> None:
+        """Record that cloudctl has set a variable."""
+        self._fields[name] = checksum(value)
+
+    def has_variable(self, name: str, value: str) -> bool:
+        """Return whether it was cloudctl that set the variable to this value."""
+        return self._fields.get(name) == checksum(value)
+
+    def add_folder(self, path: str) -> None:
+        """Record cloudctl's client folder. ``path`` is empty if it has none."""
+        self._fields["folder"] = path and _real_path(path)
+        self._fields["folder_as_named"] = path
+
+    def has_folder(self, path: str) -> bool:
+        """Return whether this is cloudctl's client folder, even if it is a link that has changed."""
+        return path == self._fields.get("folder_as_named") or _real_path(path) == self._fields.get("folder")
+
+    def add_https_token(self, token: str) -> None:
+        """Keep a token off plain HTTP, even if the program unsets MINICLOUD_CLIENT."""
+        self._fields["https_token"] = checksum(token)
+
+    def has_https_token(self, token: str) -> bool:
+        """Return whether this token must not be sent over plain HTTP."""
+        return self._fields.get("https_token") == checksum(token)
+
+    def add_token_file(self, token: str, file: CredentialFile) -> None:
+        """Record the file from which the token came."""
+        self._fields["token_file"] = {**asdict(file), "checksum": checksum(token)}
+
+    def token_file(self, token: str) -> CredentialFile | None:
+        """Return the file from which cloudctl has read this token, or None."""
+        match self._fields.get("token_file"):
+            case {"path": str(path), "folder_servers": str(servers), "checksum": found} if found == checksum(token):
+                return CredentialFile(path, servers)
+        return None
+
+    def add_folder_servers(self, servers: str) -> None:
+        """Record that these servers came from the client folder."""
+        self._fields["folder_servers"] = checksum(servers)
+
+    def has_folder_servers(self, servers: str) -> bool:
+        """Return whether cloudctl has read these servers from its client folder."""
+        return self._fields.get("folder_servers") == checksum(servers)
+
+    def add_known_credentials(self, checksums: frozenset[str]) -> None:
+        """Record which tokens and CAs are known to belong to the cluster."""
+        self._fields["known_credentials"] = " ".join(sorted(checksums))
+
+    def known_credentials(self) -> frozenset[str]:
+        """Return the checksums of the tokens and CAs that are known to belong to the cluster."""
+        return frozenset(str(self._fields.get("known_credentials", "")).split())
+
+
+def checksum(value: str | bytes) -> str:
+    """Return a short text by which a value can be recognized."""
+    return sha256(os.fsencode(value)).hexdigest()[:_CHECKSUM_DIGITS]
+
+
+def _real_path(folder: str) -> str:
+    return os.path.normcase(os.path.realpath(os.path.expanduser(folder)))

@@ -1,0 +1,40 @@
+"""Reads the token from the file that the option ``--token-file`` names."""
+
+from __future__ import annotations
+
+from minicloud.common.limits import MAX_SECRETS, is_token
+from minicloud.parsing.secret_lines import first_of, secrets_in
+from minicloud.parsing.text import BadInput, to_utf8
+
+_MAX_FILE_BYTES = 1024 * 1024
+"""The maximum number of bytes to read. The limit is generous, because the file may be a ``.env``
+file that also sets other variables.
+"""
+
+
+def read_token_file(path: str) -> str:
+    """Return the token. Raises ValueError, which names the file but never shows the token."""
+    try:
+        with open(path, "rb") as file:
+            token = _token_in(to_utf8(file.read(_MAX_FILE_BYTES)).decode("utf-8", "replace"))
+    except OSError as error:
+        raise ValueError(f"--token-file: cannot read {path!r}: {error.strerror or error}") from None
+    except BadInput as error:
+        raise ValueError(f"--token-file: {path!r}: AUTH_TOKEN: {error.reason}") from None
+    if not is_token(token):
+        expected = "a token: one line of printable ASCII without spaces"
+        raise ValueError(f"--token-file: {path!r} must contain {expected}")
+    return token
+
+
+def _token_in(text: str) -> str:
+    """Return the first token in a file's text, or an empty string if the text is not valid.
+
+    The file may hold several tokens, as a node's ``auth_token_file`` does. Raises BadInput.
+    """
+    tokens = [first_of(each) for each in secrets_in(text, "auth_token")]
+    if not tokens and text.lstrip().startswith("#"):
+        # The file seems to hold only a comment. But a token may begin with #, so treat it as a
+        # token.
+        return text.strip()
+    return tokens[0] if 0 < len(tokens) <= MAX_SECRETS and all(map(is_token, tokens)) else ""

@@ -1,0 +1,718 @@
+"""Brings a node into its cluster, and keeps it in the right one.
+
+:mod:`minicloud.clustering.cluster_choice` makes the decisions, and this module carries them out. The
+danger is a split brain: a node that has lost its disk *founds* (creates) a second cluster, and both
+clusters acknowledge writes. So a node asks the members in its join_url before it founds a cluster.
+It also keeps watching for foreign clusters.
+
+A *founder* is a node whose settings allow it to found a cluster. After founding one, it *searches*:
+it keeps asking the nodes in its join_url until all of them are in its cluster. A cluster *gives
+way* when it accepts a foreign cluster as the valid one. To *dial* a node is to connect to its Raft
+port. The *lobby* is a queue in which client requests wait until the node is ready.
+
+The work is done by these tasks. At most one of each kind runs at a time:
+
+=======  =================================  ===================================  ================
+task     when it begins                     what it does                         what follows
+=======  =================================  ===================================  ================
+start    when the process starts, unless    runs the steps in the next table     watch and join
+         the process is a known duplicate
+join     after start, after leaving a       sends join requests until this node
+         cluster, or after a suspension     is listed with its addresses
+watch    after start, or when we meet a     asks the members for as long as      the node may be
+         foreign cluster                    there may be a foreign cluster       suspended or
+                                                                                 leave
+replace  when the data folder turns out to  asks to be listed with a new data    watch and join
+         be a copy (1)                      folder, and sets the old one aside
+remind   when this process turns out to be  keeps sending join requests, so
+         a duplicate (1)                    that the leader's status shows it
+witness  when we refuse a peer that claims  asks the servers that we know        the peer may
+         to have joined while we were away  whether the peer is a member         become a guest
+pause    when ``verify`` pauses the node    asks whether the others still have   the node may be
+                                            a quorum without it                  suspended
+=======  =================================  ===================================  ================
+
+(1) A *copy* is a restored data folder that lacks entries which the node has acknowledged. A
+*duplicate* is a second process with the identity of a running member.
+:mod:`minicloud.clustering.clone_detection` detects both and *excludes* the folder, which cancels ``join``.
+
+These are the steps of ``start``, and what happens to a client's request during each:
+
+======  =========================  =================================  ============================
+step    runs only if               what it does                       a client's request
+======  =========================  =================================  ============================
+repair  a crash has left a log     empties the log                    is rejected: "starting"
+        without a cluster
+check   ``bootstrap_from`` is set  reads the backup, to fail early    is rejected: "starting"
+        on a new node
+choose  (always runs)              asks the members until the         is rejected: "starting", or
+                                   decision is not to wait            the reason for waiting (2)
+verify  the node is the only       pauses it if the others have a     is rejected: "starting"
+        voter                      quorum without it
+listen  a founder has nobody to    gives a former cluster LISTEN_S    waits in the lobby
+        ask                        to dial this node
+load    the node has founded with  writes the backup as the first     waits, or is rejected
+        ``bootstrap_from``         snapshot
+======  =========================  =================================  ============================
+
+(2) If the quorum of a node's cluster is two or more, the node starts Raft and serves requests
+before ``choose``. Such a node cannot acknowledge a write alone, so starting early is safe even if
+its cluster turns out to be the wrong one.
+
+For example, n1 has ``bootstrap: true`` and no join_url, and its disk was replaced while n2 and n3
+kept running. n1 has nobody to ask, so it founds a cluster, but holds back all requests while it
+listens. n2 dials, and claims n1 as a member. The new cluster has never stored a key, so n1 *leaves*
+it and joins through n2. If n2 had been cut off until n1 had stored a key, n1 would keep that key
+and be suspended until an operator decides which cluster to keep.
+
+Invariants:
+
+- A node that could acknowledge a write alone serves nothing before it has asked the members.
+- No data is deleted. A node leaves only a cluster that has never stored a key, and it sets a copied
+  folder aside.
+- A suspension because of a foreign cluster is stored on disk. It ends when an operator dismisses
+  the foreign cluster, or when the node leaves its own. It never ends just because the foreign
+  cluster stops responding. (A node that waits in ``choose`` is suspended, too, but only in memory,
+  and only until it has decided. So is an only voter that pauses.)
+- The node is stopped while its data folder is changed, and is then loaded again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from minicloud.clustering.bootstrap_from import FIRST_TERM, FirstContent
+from minicloud.clustering.clone_detection import NodePresence
+from minicloud.clustering.cluster_choice import (
+    Action,
+    Decision,
+    MemberReport,
+    OwnState,
+    decide_member,
+    is_search_over,
+    suspension_message,
+)
+from minicloud.clustering.discovery import Chooser
+from minicloud.clustering.foreign_clusters import ForeignClusters
+from minicloud.clustering.foreign_contacts import Meetings
+from minicloud.clustering.joining import MAX_SETTLING_DELAY_S, JoinContext, Joining, join_request
+from minicloud.clustering.member_client import IdInUse
+from minicloud.clustering.only_voter import OnlyVoterCheck, old_copy_message
+from minicloud.clustering.rebuilding import ask_to_replace
+from minicloud.clustering.witnesses import Witnesses
+from minicloud.common.errors import StartError
+from minicloud.common.tasks import NamedTasks
+from minicloud.config import Settings
+from minicloud.node.conditions import NodeCondition
+from minicloud.node.errors import NodeStopping
+from minicloud.node.node import Node
+from minicloud.node.status import NodeStatus
+from minicloud.peer.dialling import RETRY_MAX_S
+from minicloud.peer.identity import LocalPeer, RemotePeer
+from minicloud.peer.links import PeerLinks
+from minicloud.raft.configuration import Configuration, Member, Suffrage
+from minicloud.raft.entries import Entry, EntryKind
+from minicloud.storage.errors import DiskUnavailable, StorageError
+from minicloud.storage.identity import Identity, is_recovered_from
+from minicloud.storage.storage import Storage
+from minicloud.wire.handshake import FORMAT, Claim, ClusterDecisions
+
+LISTEN_S = RETRY_MAX_S + 0.5
+"""How long a founder without join_url waits for incoming peer connections before it serves
+requests. If the founder is really a member that has lost its disk, its old cluster dials it within
+this time.
+"""
+
+_SUSPENSIONS = (NodeCondition.TWO_CLUSTERS, NodeCondition.WAITING, NodeCondition.MAYBE_COPY)
+
+_log = Logger(namespace="minicloud.identity.participation")  # Users' log filters know this name.
+
+
+class Participation:
+    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and IdentityHooks).
+
+    ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a StorageError if the disk fails.
+    """
+
+    def __init__(
+        self,
+        storage: Storage,
+        node: Node,
+        context: JoinContext,
+        on_failed: Callable[[Exception], object],
+        process_id: str,
+    ) -> None:
+        """Raises StorageError.
+
+        ``process_id`` distinguishes this process from others that use the same data folder.
+        """
+        self._context = context
+        self._settings = context.settings
+        self._storage = storage
+        self._node = node
+        self._member_client = context.members
+        self._reactor = context.reactor
+        self.foreign_clusters = ForeignClusters(storage, on_changed=self._decisions_changed)
+        self._only_voter = OnlyVoterCheck(
+            node,
+            self.foreign_clusters,
+            context.members,
+            context.reactor,
+            election_timeout_s=max(context.settings.election_timeout_ms) / 1000,
+            on_changed=self._pause_changed,
+        )
+        self.presence = NodePresence(
+            process_id, node, storage, self.foreign_clusters, self._only_voter, on_excluded=self._join_replace_or_remind
+        )
+        self._joining = Joining(storage, node, self.presence, context)
+        self._witnesses = Witnesses(node, context, self._other_member_urls)
+        self._on_failed = on_failed
+        self._tasks = NamedTasks(self._task_failed)
+        """The running tasks. The first table in the module's docstring lists them."""
+        self._is_stopped = False
+        self._may_found = True
+        """Whether this node may still found a cluster. It may not once it has left its cluster for
+        another one.
+        """
+        self._is_loading_backup = False
+        """Whether the backup of ``bootstrap_from`` is being written to the data folder."""
+        self.meetings = Meetings(self._reactor.seconds)
+        self._chooser = Chooser(context, self._own_state, on_waiting=self._on_choice_pending)
+        self._links: PeerLinks
+        """The connections to the peers. ``start`` sets this attribute."""
+        self._is_raft_port_open = False
+        node.use_identity(self)
+
+    def local_peer(self, max_store_bytes: int) -> LocalPeer:
+        """Return this node, as it identifies itself in a handshake."""
+        node = self._node
+        http_addr = str(self._settings.advertise_addr)
+        return LocalPeer(
+            node.node_id,
+            lambda: self._storage.identity.instance_id,
+            lambda: node.cluster_id,
+            lambda: node.raft.log.configuration_index,
+            cluster_format=lambda: node.cluster_format,
+            max_store_bytes=max_store_bytes,
+            presence=self.presence,
+            claim=lambda: Claim(http_addr, node.status().has_quorum, node.has_stored),
+            decisions=self.foreign_clusters.decisions,
+            is_witnessed=self._witnesses.confirms,
+            ask_witnesses=self._ask_witnesses,
+            members_changed=self._only_voter.track_removals,
+        )
+
+    def describe(self, status: NodeStatus) -> None:
+        """Add to ``status`` any plan to found a cluster, and any split brain."""
+        status.is_founding = self._chooser.is_founding
+        status.bootstrap_expect = self._chooser.bootstrap_expect
+        status.suspended_for = tuple(self.foreign_clusters.known.suspended_for)
+        status.other_clusters = self.meetings.warnings
+
+    def start(self, links: PeerLinks) -> None:
+        """Find out which cluster this node belongs to, and take part in it over ``links``."""
+        self._links = links
+        if self.presence.is_duplicate:
+            self._ensure_taking_part()  # a duplicate is suspended, so it rejects peers and writes
+            self._join_replace_or_remind()
+        else:
+            self._begin_task("start", self._run_start_steps)
+
+    def stop(self) -> None:
+        """Stop asking other members. Stopping twice does nothing."""
+        self._is_stopped = True
+        self._tasks.cancel()
+        self._only_voter.stop()
+        self._node.lobby.release_requests()
+
+    def _begin_task(self, name: str, work: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
+        """Begin a task, unless it is already running."""
+        if not self._is_stopped:
+            self._tasks.begin(name, work)
+
+    def _task_failed(self, failure: Failure) -> None:
+        if isinstance(failure.value, IdInUse):
+            # ``presence`` then calls ``_join_replace_or_remind``.
+            self.presence.exclude(str(failure.value), is_duplicate=True)
+        elif isinstance(failure.value, StartError | StorageError):
+            self._fail(failure.value)
+        else:
+            _log.failure("stopped trying to join the cluster", failure=failure)
+
+    def _fail(self, error: Exception) -> None:
+        self.stop()
+        if not self._node.halt_if_caused_by_lost_data(error):
+            self._on_failed(error)
+
+    # The start
+
+    async def _run_start_steps(self) -> None:
+        """Run the steps of the second table in the module's docstring.
+
+        During ``choose`` or ``listen``, the node may leave its cluster and begin to join another.
+        So the later steps check again whether they apply.
+        """
+        self._log_if_bootstrap_is_ignored()
+        self._repair_folder()
+        self._suspend_or_resume_as_stored()
+        needs_other_voters = self._node.status().configuration.quorum > 1
+        if needs_other_voters:
+            self._ensure_taking_part()  # safe already: this node cannot acknowledge a write alone
+            backup = None
+        else:
+            backup = await self._check_backup()
+        reports = await self._choose_and_act(backup)
+        if self._only_voter.applies:
+            await self._verify_only_voter(reports)
+        if self._is_lone_founder and self._is_new:
+            if not self._suspension_reason:
+                self._node.lobby.hold_requests()  # until ``_ensure_taking_part`` below
+            await self._listen_for_old_cluster()
+        if backup is not None:
+            await self._load_backup_if_just_founded(backup, reports)
+        self._ensure_taking_part()
+        self._begin_task("watch", self._watch)
+        self._join_replace_or_remind()
+
+    def _log_if_bootstrap_is_ignored(self) -> None:
+        cluster_id = self._node.cluster_id
+        if cluster_id and self._settings.bootstrap and not self._settings.bootstrap_expect:
+            _log.info("bootstrap is ignored: the data folder already belongs to cluster {id}", id=cluster_id)
+
+    def _repair_folder(self) -> None:
+        """Empty the log if the node crashed while it was founding or leaving a cluster."""
+        status = self._node.status()
+        has_raft_state = status.term > 0 or status.last_log_index > 0
+        if has_raft_state and not status.cluster_id:
+            self._storage.leave_cluster()
+            self._reload()
+
+    async def _check_backup(self) -> FirstContent | None:
+        """Return the verified backup of ``bootstrap_from``; None if there is nothing to load."""
+        path = self._settings.bootstrap_from
+        if path is None or not self._is_new:
+            return None
+        # The backup's snapshot contains the cluster id, so we pick the id before we found the
+        # cluster. The node already has one if it crashed between founding and loading.
+        cluster_id = self._node.cluster_id or self._context.new_id()
+        backup = FirstContent(path, cluster_id, founding_configuration(self._settings, self._storage))
+        await backup.check(self._reactor)
+        return backup
+
+    async def _choose_and_act(self, backup: FirstContent | None) -> list[MemberReport]:
+        """Choose a cluster, and found it or give way to it. Return the members' last responses."""
+        decision, reports = await self._chooser.choose(has_cluster=bool(self._node.cluster_id))
+        self._end_waiting()
+        self.meetings.record_foreign(self._own_state(), reports)
+        if decision.action is Action.REJECT:
+            raise StartError(decision.reason)
+        if decision.action is Action.CREATE:
+            self._found_cluster(self._context.new_id() if backup is None else backup.cluster_id)
+        else:
+            self._give_way_if_decided(decision)
+        self._update_warnings()
+        return reports
+
+    def _on_choice_pending(self, decision: Decision) -> None:
+        """Reject requests while the cluster is unclear. With ``bootstrap_expect``, also start Raft."""
+        self._suspend(NodeCondition.WAITING, decision.reason)
+        if decision.action is Action.EXPECT:
+            self._ensure_taking_part()  # so that an existing cluster can add this node meanwhile
+
+    def _end_waiting(self) -> None:
+        """End the suspension that ``_on_choice_pending`` has begun. A stored suspension stays."""
+        self._suspend_or_resume_as_stored()
+
+    async def _verify_only_voter(self, reports: Sequence[MemberReport]) -> None:
+        """Pause this node if a server in join_url, or a learner, has a quorum without it."""
+        learner_urls = self._other_member_urls()
+        if learner_urls:
+            reports = await self._member_client.ask(learner_urls)
+        await self._only_voter.consider(reports)
+        self._begin_task("pause", lambda: self._only_voter.ask_while_paused(learner_urls))
+
+    def _found_cluster(self, cluster_id: str) -> None:
+        """Found a cluster.
+
+        The need to search for foreign clusters is recorded first. Otherwise, a crash could leave
+        behind a cluster that never searches.
+        """
+        configuration = founding_configuration(self._settings, self._storage)
+        first = Entry(FIRST_TERM, 1, kind=EntryKind.CONFIGURATION, configuration=configuration)
+        self._node.stop()
+        if self._context.join_url_names_others:
+            self.foreign_clusters.begin_search(cluster_id)
+        self._storage.create_cluster(first, cluster_id)
+        self._reload()
+        _log.info("created cluster {cluster_id} with this node as its only member", cluster_id=cluster_id)
+
+    @property
+    def _is_lone_founder(self) -> bool:
+        """Whether the settings let this node found a cluster without asking any other node."""
+        settings = self._settings
+        return settings.bootstrap and not settings.bootstrap_expect and not self._context.join_url_names_others
+
+    async def _listen_for_old_cluster(self) -> None:
+        """Wait before the new cluster serves anything.
+
+        If a member of another cluster dials meanwhile, the links call :meth:`claimed`, which makes
+        this node leave its new cluster for that one.
+        """
+        _log.info("listening for {seconds} s, in case this node was a member of another cluster", seconds=LISTEN_S)
+        self._accept_peers()
+        await deferLater(self._reactor, LISTEN_S)
+
+    @property
+    def _is_new(self) -> bool:
+        """Whether this node is in no cluster, or has founded one but has not become its leader yet.
+
+        Until the founder becomes leader, its log holds only entry 1, the cluster's first
+        configuration. That alone does not prove that the cluster is new: a founder that has lost
+        its disk and is rejoining may also have received only entry 1 so far. In that case the entry
+        names the instance id of the lost data folder, so we compare the instance id too.
+        """
+        status = self._node.status()
+        founder = status.configuration.get(self._settings.node_id)
+        has_founded = founder is not None and founder.instance_id == status.instance_id
+        return not status.cluster_id or (has_founded and status.last_log_index == 1)
+
+    async def _load_backup_if_just_founded(self, backup: FirstContent, reports: Sequence[MemberReport]) -> None:
+        """Load a backup into the newly founded cluster. After a crash, this is retried at the next start."""
+        has_just_founded = self._node.cluster_id == backup.cluster_id and self._is_new
+        if not has_just_founded:
+            _log.warn("bootstrap_from is ignored: {reason}", reason=_why_backup_is_ignored(reports))
+            return
+        self._node.stop()
+        self._is_loading_backup = True
+        await backup.write(self._storage, self._reactor)
+        self._is_loading_backup = False
+        self._reload()
+        _log.info("the cluster begins with the {count} keys of the backup", count=len(self._node.store))
+
+    def _reload(self) -> None:
+        """Load the stopped node from its changed data folder.
+
+        Loading clears the node's conditions (its reasons for not serving). So this method restores
+        the conditions that follow from records on disk.
+        """
+        self._node.load()
+        self.presence.load()
+        self._suspend_or_resume_as_stored()
+
+    def _accept_peers(self) -> None:
+        if not self._is_raft_port_open:
+            self._is_raft_port_open = True
+            self._links.listen(str(self._settings.raft_addr))
+
+    def _ensure_taking_part(self) -> None:
+        """Accept peers, start consensus, and let the waiting requests go on. Calling this again changes nothing."""
+        self._accept_peers()
+        if not self._node.is_running:
+            self._node.start(self._links)
+        self._node.lobby.release_requests()
+
+    # Joining
+
+    def cluster_offered(self, cluster_id: str) -> bool:
+        """Join the first cluster that dials this empty node. Return whether the node has joined."""
+        if not self._node.is_running or cluster_id == self.foreign_clusters.known.left:
+            return False
+        try:
+            self._storage.set_cluster(cluster_id)
+        except DiskUnavailable as error:
+            _log.error("this node cannot join a cluster: {error}", error=error)
+            return False
+        except StorageError as error:
+            self._node.disk_failed(error)
+            return False
+        _log.info("this node has joined cluster {cluster_id}", cluster_id=cluster_id)
+        return True
+
+    def removal_claimed(self, node_id: str, configuration_index: int) -> None:
+        """React to a peer that rejects this node because its configuration does not list us."""
+        if self._node.is_running and self._node.claim_removal(configuration_index):
+            own = self._node.raft.log.configuration.get(self._node.node_id)
+            _log.warn(
+                "node {peer} says that this node was removed from the cluster. To add it again: cloudctl join {node} {address}",
+                peer=node_id,
+                node=self._node.node_id,
+                address="RAFT_ADDR" if own is None else f"{own.raft_addr} --http-addr {own.http_addr}",
+            )
+
+    def _ask_witnesses(self, remote: RemotePeer) -> None:
+        self._witnesses.record_refusal(remote)
+        self._begin_task("witness", self._witnesses.run)
+
+    def _join_replace_or_remind(self) -> None:
+        """Begin the task that suits the data folder: ``join``, ``replace`` for a copy, or ``remind`` for a duplicate."""
+        if not self.presence.is_excluded:
+            self._begin_task("join", self._joining.run)
+            return
+        self._tasks.cancel("join")
+        if self.presence.is_duplicate:
+            self._tasks.cancel("replace")
+            self._begin_task("remind", self._remind)
+        elif self._settings.join_url:
+            self._begin_task("replace", self._replace)
+
+    async def _remind(self) -> None:
+        """Keep sending join requests from this duplicate process, although the leader refuses them.
+
+        The leader's status shows each refusal for a while, so an operator can find this duplicate.
+        """
+        # The made-up instance id keeps the leader from mistaking this process for the real member.
+        unlisted = Identity(self._settings.node_id, self._context.new_id(), self._node.cluster_id)
+        for pause in self._context.pauses():
+            await pause
+            await self._member_client.remind(join_request(self._settings, unlisted))
+
+    async def _replace(self) -> None:
+        """Replace a copied data folder with an empty one, as ``rebuilding.rebuild`` does.
+
+        Unlike ``rebuild``, this works while the node runs. It has no time limit, because a majority
+        of the members may be down for a long time.
+        """
+        pauses = self._context.pauses(MAX_SETTLING_DELAY_S)
+        await next(pauses)
+        identity = await ask_to_replace(self._context, self._node.cluster_id, pauses)
+        if identity is None or not self._node.is_running:
+            return
+        self._node.stop()
+        kept = self._storage.start_over(identity)
+        self._reload()
+        self.foreign_clusters.carry_over()
+        self._ensure_taking_part()
+        _log.warn("the old copy of the data is in {kept}; delete it when you no longer need it", kept=kept)
+        self._joining.record_new_folder_added()
+        self._begin_task("watch", self._watch)
+        self._join_replace_or_remind()
+
+    # Foreign clusters
+
+    async def _watch(self) -> None:
+        """Keep asking the members, while a foreign cluster is known or this founder searches."""
+        foreign_clusters = self.foreign_clusters
+        pauses = self._context.pauses(MAX_SETTLING_DELAY_S)
+        meetings = self.meetings
+        while meetings.foreign_reports or foreign_clusters.known.is_searching or foreign_clusters.known.suspended_for:
+            await next(pauses)
+            await self._poll_members()
+
+    async def _poll_members(self) -> None:
+        """Ask the members once, act on their reports, and end the search if it is complete."""
+        cluster_id_before = self._node.cluster_id
+        # This node may leave a suspended cluster once all other members are suspended and have
+        # no keys. So ask those members too, even if they are not in join_url.
+        reports = await self._member_client.ask(self._other_member_urls() if self._suspension_reason else ())
+        is_still_in_cluster = bool(cluster_id_before) and cluster_id_before == self._node.cluster_id
+        if not is_still_in_cluster or self._is_loading_backup:
+            return
+        self.foreign_clusters.save()  # retries any write that failed because the disk was full
+        self._consider(reports)
+        if self.foreign_clusters.known.is_searching and is_search_over(self._own_state(), reports):
+            self.foreign_clusters.end_search()
+
+    def claimed(self, node_id: str, cluster_id: str, claim: Claim = Claim()) -> None:  # noqa: B008
+        """React to a node of another cluster that treats this node as a member."""
+        if self._is_loading_backup or self._is_stopped:
+            # It is safe to ignore the other node now, because it dials again in two seconds.
+            return
+        report = MemberReport(
+            "" if claim.http_addr is None else self._base_url(claim.http_addr),
+            node_id=node_id,
+            cluster_id=cluster_id,
+            lists_us=True,
+            has_quorum=claim.has_quorum,
+            has_stored=claim.has_stored,
+            # If the node is in join_url, ``_watch`` gets a separate report from it.
+            is_in_join_url=False,
+        )
+        try:
+            self._consider([report])
+        except StorageError as error:
+            self._fail(error)
+        self._begin_task("watch", self._watch)
+
+    def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
+        """Give way if a peer's cluster was recovered from ours with ``cloudctl recover``."""
+        if is_recovered_from(cluster_id, self._node.cluster_id):
+            self.claimed(node_id, cluster_id)
+
+    def decisions_told(self, node_id: str, decisions: ClusterDecisions) -> None:
+        """Adopt another member's suspensions and dismissals."""
+        try:
+            if self._node.is_running:
+                self.foreign_clusters.hear(node_id, decisions)
+        except StorageError as error:
+            self._node.disk_failed(error)
+
+    def dismiss(self, cluster_id: str) -> None:
+        """Ignore a foreign cluster from now on, as an operator has asked."""
+        try:
+            self.foreign_clusters.dismiss(cluster_id, self.meetings.warnings)
+        except StorageError as error:
+            self._node.disk_failed(error)
+            raise NodeStopping from None
+
+    def _consider(self, reports: Sequence[MemberReport]) -> None:
+        """Give way to a foreign cluster if these reports require it, and update the warnings."""
+        self.meetings.record_foreign(self._own_state(), reports)
+        if self.foreign_clusters.known.suspended_for:
+            # The decision to leave needs the reports of our members and of the foreign cluster
+            # together. We never ask a foreign cluster that is not in join_url, so add what it said
+            # when it last dialled us.
+            reports = [*reports, *self.meetings.foreign_reports]
+        self._give_way_if_decided(decide_member(self._own_state(), reports))
+        self._update_warnings()
+
+    def _update_warnings(self) -> None:
+        for warning in self.meetings.update_warnings(self._own_state()):
+            _log.warn("{warning}", warning=warning)
+
+    def _decisions_changed(self) -> None:
+        """React to a new suspension or dismissal, and pass it on to the other members."""
+        self.meetings.forget_stale_and_dismissed(self._own_state())
+        self._update_warnings()
+        self._suspend_or_resume_as_stored()
+        self._node.refresh_links()
+        self._begin_task("watch", self._watch)
+        if not self._suspension_reason:
+            self._join_replace_or_remind()
+
+    # Decisions
+
+    def _own_state(self) -> OwnState:
+        """Return what ``cluster_choice`` needs to know about this node."""
+        settings = self._settings
+        status = self._node.status()
+        known = self.foreign_clusters.known
+        members = frozenset(
+            member.node_id
+            for member in status.configuration.members
+            if member.node_id != settings.node_id or member.instance_id in ("", status.instance_id)
+        )
+        return OwnState(
+            node_id=settings.node_id,
+            bootstrap=settings.bootstrap and self._may_found,
+            can_join=bool(settings.join_url),
+            data_dir=str(settings.data_dir),
+            cluster_id=status.cluster_id,
+            members=members,
+            has_stored=self._node.has_stored,
+            bootstrap_expect=settings.bootstrap_expect if self._may_found else 0,
+            suspended_for=frozenset(known.suspended_for),
+            dismissed=frozenset(known.dismissed),
+            is_searching=known.is_searching,
+            overdue=self.meetings.overdue,
+        )
+
+    def _other_member_urls(self) -> list[str]:
+        """Return the base URLs of the other members in our configuration."""
+        members = self._node.status().configuration.members
+        return [self._base_url(member.http_addr) for member in members if member.node_id != self._settings.node_id]
+
+    def _base_url(self, http_addr: str) -> str:
+        """Return the base URL of another node. It serves HTTPS if this one does."""
+        scheme, _separator, _address = self._settings.http_base.partition("://")
+        return f"{scheme}://{http_addr}"
+
+    def _give_way_if_decided(self, decision: Decision) -> None:
+        """Carry out LEAVE or SUSPEND. Any other decision changes nothing."""
+        foreign_cluster = decision.foreign_cluster
+        if decision.action is Action.LEAVE and foreign_cluster is not None:
+            _log.warn("{reason}", reason=decision.reason)
+            self._leave(foreign_cluster)
+        elif decision.action is Action.SUSPEND and foreign_cluster is not None:
+            # This saves the decision, and calls ``_decisions_changed``, which suspends the node.
+            self.foreign_clusters.suspend_for(foreign_cluster.cluster_id, decision.reason)
+
+    def _leave(self, foreign_cluster: MemberReport) -> None:
+        """Leave our cluster, which has never stored a key, and join the foreign cluster.
+
+        Leaving makes the node forget its votes. So if our cluster has other members, the node first
+        records that it must never return to that cluster.
+        """
+        has_other_members = bool(self._other_member_urls())
+        if has_other_members:
+            self.foreign_clusters.record_own_cluster_left()
+        self._node.stop()
+        if has_other_members:
+            self._links.abort_all()
+        self._storage.leave_cluster()
+        self._may_found = False
+        self.meetings.clear()
+        self._reload()
+        if foreign_cluster.server:
+            self._member_client.prefer(foreign_cluster.server)
+        self._ensure_taking_part()
+        self._tasks.cancel("join")
+        self._join_replace_or_remind()
+
+    # Suspension: TWO_CLUSTERS is stored on disk. WAITING and MAYBE_COPY are only in memory.
+
+    def _pause_changed(self) -> None:
+        self._suspend_or_resume_as_stored()
+        if self._suspension_reason:
+            self._links.abort_all()  # our learners may be voters of the other branch
+
+    def _suspend_or_resume_as_stored(self) -> None:
+        """Suspend the node if a stored decision or a pause says so, and end any other suspension."""
+        findings = self.foreign_clusters.known.suspended_for
+        if branch_id := min(self.foreign_clusters.branch_ids, default=""):
+            problem = old_copy_message(branch_id, findings[branch_id], str(self._settings.data_dir))
+            self._suspend(NodeCondition.TWO_CLUSTERS, problem)
+        elif findings:
+            self._suspend(NodeCondition.TWO_CLUSTERS, suspension_message(self._own_state(), findings))
+        elif self._only_voter.pause_reason:
+            self._suspend(NodeCondition.MAYBE_COPY, self._only_voter.pause_reason)
+        elif self._suspension_reason:
+            if self._node.conditions.problem(NodeCondition.MAYBE_COPY):
+                _log.info("this node serves again: no peer claims a quorum without it any more")
+            elif self.foreign_clusters.known.dismissed:
+                _log.info("this node serves again: the other cluster was dismissed")
+            self._clear_suspension()
+
+    @property
+    def _suspension_reason(self) -> str:
+        """Why the node is suspended; empty if it is not."""
+        problems = (self._node.conditions.problem(condition) for condition in _SUSPENSIONS)
+        return next(filter(None, problems), "")
+
+    def _suspend(self, condition: NodeCondition, problem: str) -> None:
+        if self._suspension_reason != problem:
+            _log.warn("{problem}", problem=problem)
+        self._clear_suspension()
+        self._node.suspend(condition, problem)
+        self._node.lobby.release_requests()  # so that they fail now, with the reason
+
+    def _clear_suspension(self) -> None:
+        for condition in _SUSPENSIONS:
+            self._node.conditions.set(condition, "")
+
+
+def _why_backup_is_ignored(reports: Sequence[MemberReport]) -> str:
+    for each in reports:
+        if each.cluster_id:
+            return (
+                f"node {each.node_id} ({each.server}) is in cluster {each.cluster_id}, which this node joins. To create a new cluster "
+                "instead, stop all nodes of the existing one, delete this node's data folder, and start this node again"
+            )
+    return "the cluster exists already"
+
+
+def founding_configuration(settings: Settings, storage: Storage) -> Configuration:
+    """Return the configuration of a new cluster, with this node as its only voter."""
+    founder = Member(
+        node_id=settings.node_id,
+        raft_addr=str(settings.raft_addr),
+        http_addr=str(settings.advertise_addr),
+        suffrage=Suffrage.VOTER,
+        instance_id=storage.identity.instance_id,
+    )
+    return Configuration((founder,), FORMAT)

@@ -1,0 +1,1 @@
+"""Helpers that depend on the operating system: clocks, files, ports and scheduling."""

@@ -1,0 +1,65 @@
+"""Warns if strangers can read the keys, or if applications are locked out or soon will be."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from minicloud.health.findings import Verdict, listed, names
+from minicloud.health.liveness import ClusterHealth
+from minicloud.health.observed import Observed
+
+REFUSED_WATCH_MINUTES = 5
+"""How long a refused watch is shown. The alert MinicloudWatchesRefused uses the same time."""
+
+MAX_NAMED_TOKENS = 10
+"""Keeps the warning readable if many tokens were created together."""
+
+
+def findings(cluster: ClusterHealth, expiring_tokens: Mapping[str, str]) -> Iterator[Verdict]:
+    """Yield ``open_reads``, ``watches_refused`` and ``token_expires``, if they apply."""
+    yield from _open_reads(cluster.members)
+    yield from _refused_watches(cluster.members)
+    # Only the leader's count is current. A follower may not have applied a replacement yet.
+    if cluster.leader is not None and cluster.leader.status.expiring_tokens > 0:
+        yield _token_expires(cluster.leader.status.expiring_tokens, expiring_tokens)
+
+
+def _open_reads(members: Sequence[Observed]) -> Iterator[Verdict]:
+    """Compare the members' ``auth_reads``. Nodes before 0.17 do not report it, and are left out."""
+    guarded = names(node for node in members if node.status.auth_reads)
+    unguarded = names(node for node in members if node.status.auth_reads is False)
+    if guarded and unguarded:
+        text = (
+            f"Anybody may read all keys on {unguarded} without a token: auth_reads is off there, but on for {guarded}."
+        )
+        step = f"Set auth_reads on {unguarded}. That needs a restart, one node at a time."
+        yield Verdict("open_reads", "warn", "Open reads", text, step)
+
+
+def _refused_watches(members: Sequence[Observed]) -> Iterator[Verdict]:
+    refusing = names(
+        node
+        for node in members
+        if (age_s := node.status.watch_refused_seconds_ago) is not None and age_s < REFUSED_WATCH_MINUTES * 60
+    )
+    if refusing:
+        text = f"Within the last {REFUSED_WATCH_MINUTES} minutes, {refusing} had no room for more watches."
+        step = (
+            "Run 'cloudctl top' to see who keeps them open. "
+            "Stop a program that leaks them, or raise the nodes' limit of open files."
+        )
+        yield Verdict("watches_refused", "warn", "Watches refused", text, step)
+
+
+def _token_expires(count: int, times_left: Mapping[str, str]) -> Verdict:
+    if times_left:
+        clauses = [f"{name!r} expires in {left}" for name, left in times_left.items()]
+        text = f"The token {listed(clauses[:MAX_NAMED_TOKENS])}."
+        if len(clauses) > MAX_NAMED_TOKENS:
+            text += f" Run 'cloudctl token list' for {len(clauses) - MAX_NAMED_TOKENS} more."
+    else:
+        subject = "An application's token expires" if count == 1 else f"{count} tokens of applications expire"
+        text = f"{subject} within a week. 'cloudctl status' shows the administrator which."
+    step = "Run 'cloudctl token create NEW --replaces OLD --ttl TIME', and give the application the new token. "
+    step += "Revoke a token that is no longer needed."
+    return Verdict("token_expires", "warn", "A token expires", text, step)

@@ -1,0 +1,147 @@
+"""Defines findings, their codes, and the phrases that their texts share.
+
+A *finding* is one result of checking a cluster's health, such as "Disk full". It is represented by
+a :class:`Verdict`.
+
+Every title is listed beside its code under "Troubleshooting" in docs/operations.md, so that a reader of ``status`` can look it up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Literal, TypeAlias, get_args
+
+from attrs import frozen
+
+from minicloud.health.observed import Observed
+
+Level: TypeAlias = Literal["bad", "warn", "unknown", "ok"]
+"""How serious a finding is. The levels are listed from worst to best."""
+
+GUIDES = {
+    "no_response": "docs/operations.md#after-a-crash",
+    "data_lost": "docs/operations.md#when-a-data-folder-is-deleted",
+    "folder_unreachable": "docs/operations.md#when-a-data-folder-cannot-be-reached",
+    "two_clusters": "docs/operations.md#two-clusters",
+    "maybe_copy": "docs/operations.md#two-clusters",
+    "wrong_secret": "docs/operations.md#change-the-token-or-the-secret",
+    "wrong_certificate": "docs/security.md#tls",
+    "unknown_members": "docs/operations.md#when-a-node-has-missed-new-members",
+    "wrong_data_folder": "docs/operations.md#copied-machines",
+    "not_a_member": "docs/operations.md#add-a-node",
+    "disk_full": "docs/operations.md#when-a-disk-is-full",
+    "suspended": "docs/operations.md#troubleshooting",
+    "no_cluster": "docs/operations.md#troubleshooting",
+    "no_quorum": "docs/operations.md#lose-a-majority",
+    "no_leader": "docs/operations.md#try-a-fail-over",
+    "different_data": "docs/operations.md#when-nodes-have-different-data",
+    "damaged_file": "docs/operations.md#when-a-file-is-damaged",
+    "at_risk": "docs/operations.md#after-a-crash",
+    "degraded": "docs/operations.md#after-a-crash",
+    "broken_link": "docs/operations.md#when-a-link-is-broken",
+    "other_token": "docs/operations.md#change-the-token-or-the-secret",
+    "cannot_forward": "docs/operations.md#troubleshooting",
+    "crowded": "docs/operations.md#when-leases-or-waiters-pile-up",
+    "store_full": "docs/operations.md#when-the-store-is-full",
+    "history_cut": "docs/operations.md#when-the-history-is-cut-short",
+    "lagging": "docs/operations.md#when-a-node-lags",
+    "refused_file": "docs/security.md#secrets-in-files",
+    "certificate_expires": "docs/operations.md#change-the-ca",
+    "mixed_versions": "docs/upgrading.md#one-node-at-a-time",
+    "open_reads": "docs/security.md#who-may-do-what",
+    "watches_refused": "docs/rare-cases.md#one-application-and-the-others",
+    "unequal_timeouts": "docs/operations.md#elections-and-slow-nodes",
+    "slow_disk": "docs/operations.md#elections-and-slow-nodes",
+    "unstable": "docs/operations.md#elections-and-slow-nodes",
+    "stalling": "docs/operations.md#elections-and-slow-nodes",
+    "overloaded": "docs/operations.md#when-the-cluster-is-slow",
+    "slow_writes": "docs/operations.md#when-the-cluster-is-slow",
+    "token_expires": "docs/security.md#replace-a-token",
+    "unknown": "docs/operations.md#verdicts",
+    "healthy": "",
+}
+"""Maps the code of each finding to the section of the guides that explains it. The order matters:
+findings of the same level are sorted in this order, which puts a cause before its effects.
+"""
+
+
+@frozen
+class Verdict:
+    """One finding, and what to do about it.
+
+    The texts include strings that nodes have sent. Escape them before you show them in a terminal
+    or in HTML.
+    """
+
+    code: str
+    level: Level
+    title: str
+    text: str
+    next_step: str
+    survives: str = ""
+    """How many failures the cluster survives, as a phrase. Only the quorum check sets this."""
+    guide: str = ""
+    down: tuple[str, ...] = ()
+    """The ids of the members that are down. Like ``also``, this is set only on the most urgent
+    finding.
+    """
+    also: tuple[Verdict, ...] = ()
+    """The other findings, the most urgent first."""
+
+
+IF_SILENT = "If a node runs but does not respond, its disk may hang, or it may be paused."
+"""Part of the next step whenever a node has sent no status."""
+
+NO_RESPONSE = Verdict(
+    "no_response",
+    "bad",
+    "No response",
+    "No server has sent its status, so the state of the cluster is unknown.",
+    "Name all nodes in --server, and check that they run. "
+    f"Start a stopped node with the same config and data folder. {IF_SILENT}",
+    guide=GUIDES["no_response"],
+)
+"""The verdict if no server has sent its status, and the reason is unknown."""
+
+MISSED_MEMBERS = ("awaiting_members", "unknown_members")
+"""With these values of ``problem_code``, a node's list of members is probably outdated."""
+
+RENEW_STEP = (
+    "Renew the certificates, as with cloudctl init --renew, and copy them to the nodes. "
+    "A node reloads them without a restart; its log names the file."
+)
+
+
+def urgency_of(finding: Verdict) -> tuple[int, int]:
+    """Return a key that sorts the most urgent finding first."""
+    return get_args(Level).index(finding.level), list(GUIDES).index(finding.code)
+
+
+def names(nodes: Iterable[Observed]) -> str:
+    """Return the ids of these nodes, separated by commas. Empty if there are no nodes."""
+    return ", ".join(node.node_id for node in nodes)
+
+
+def listed(items: Sequence[str], conjunction: str = "and") -> str:
+    """Return one or more items as part of a sentence, such as "n0, n1 and n2"."""
+    *others, last = items
+    return f"{', '.join(others)} {conjunction} {last}" if others else last
+
+
+def quote(nodes: Sequence[Observed]) -> str:
+    """Return a sentence that quotes the first node's ``problem``, and names the other nodes."""
+    first, *others = nodes
+    also = f" Also affected: {names(others)}." if others else ""
+    return f"{first.node_id} says: {first.status.problem.removesuffix('.')}.{also}"
+
+
+def names_by(nodes: Iterable[Observed], value_of: Callable[[Observed], str | None]) -> dict[str, str]:
+    """Group the nodes by ``value_of``, and map each value to the names of its nodes.
+
+    Nodes with an empty value are left out.
+    """
+    groups: dict[str, list[Observed]] = {}
+    for node in nodes:
+        if value := value_of(node):
+            groups.setdefault(value, []).append(node)
+    return {value: names(group) for value, group in groups.items()}

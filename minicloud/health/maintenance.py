@@ -1,0 +1,187 @@
+"""Checks for problems that call for routine maintenance.
+
+These are: a disk or the store is filling up, old versions of keys were dropped early, there are too
+many leases or lock waiters, a node could not reload a file or has a damaged one, a certificate is
+about to expire, or the nodes run different versions. Each problem is reported as a *finding*: a
+``Verdict`` object that says what is wrong and what to do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from minicloud.common.limits import CERTIFICATE_WARNING_S
+from minicloud.common.status import PlacesDocument
+from minicloud.common.text import size
+from minicloud.health.findings import RENEW_STEP, Verdict, names_by, quote
+from minicloud.health.liveness import ClusterHealth
+from minicloud.health.observed import Observed, ReportedStatus, with_problem
+
+STORE_WARNING_PERCENT = 80
+"""A store counts as nearly full once it uses this percentage of ``max_store_bytes``. The alert
+MinicloudStoreNearlyFull uses the same number.
+"""
+
+DISK_WARNING_PERCENT = 10
+DISK_ENOUGH_BYTES = 2 * 2**30
+"""A disk counts as nearly full if less than DISK_WARNING_PERCENT of it is free. On a large disk,
+that can still be plenty. So this rule does not apply if the free space is at least
+DISK_ENOUGH_BYTES, and also at least twice the size of the data folder.
+"""
+
+HISTORY_CUT_WARNING_S = 3600
+"""How long to keep warning after a node has dropped old versions of keys for lack of space. The
+Prometheus alert MinicloudHistoryCut uses the same time.
+"""
+
+SAME_FORMAT_RELEASES = (
+    "0.6",
+    "0.7",
+    "0.8",
+    "0.9",
+    "0.10",
+    "0.11",
+    "0.12",
+    "0.13",
+    "0.14",
+    "0.15",
+    "0.16",
+    "0.17",
+    "0.18",
+)
+"""The releases with our log format, between which a cluster can downgrade at any time. They are
+listed because a node's status has its version, but not its format.
+"""
+
+_DAY_S = 24 * 60 * 60
+
+
+def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """Yield a finding for each maintenance problem of the cluster."""
+    yield from _disks(cluster.members)
+    yield from _damage(cluster.members)
+    yield from _store(cluster)
+    yield from _history(cluster.members)
+    yield from _crowding(cluster)
+    yield from _files(cluster.members)
+    yield from _certificates(cluster.members)
+    yield from _versions(cluster.members)
+
+
+def _disks(members: Sequence[Observed]) -> Iterator[Verdict]:
+    step = "Free some space on that disk, or enlarge it. Do not delete the node's log or snapshots."
+    if full := with_problem(members, "disk_full"):
+        yield Verdict("disk_full", "bad", "Disk full", quote(full), step)
+    texts = [
+        f"The disk of {node.node_id} has {size(node.status.disk_free_bytes or 0)} of {size(node.status.disk_total_bytes or 0)} free."
+        for node in members
+        if node not in full and _is_disk_nearly_full(node.status)
+    ]
+    if texts:
+        yield Verdict("disk_full", "warn", "Disk nearly full", " ".join(texts), step)
+
+
+def _is_disk_nearly_full(status: ReportedStatus) -> bool:
+    free_bytes = status.disk_free_bytes
+    if free_bytes is None or status.disk_total_bytes is None:
+        return False
+    if free_bytes < 2 * (status.store_bytes or 0):
+        return True  # The next snapshot will soon not fit, and writes will be rejected.
+    is_enough = free_bytes >= max(DISK_ENOUGH_BYTES, 2 * status.data_dir_bytes)
+    return not is_enough and 100 * free_bytes < DISK_WARNING_PERCENT * status.disk_total_bytes
+
+
+def _damage(members: Sequence[Observed]) -> Iterator[Verdict]:
+    texts = [
+        f"{node.node_id} is replacing {', '.join(node.status.damaged_files)} from its memory."
+        for node in members
+        if node.status.damaged_files
+    ]
+    if texts:
+        step = "Restart no node until this warning is gone. Take a backup, and check that disk and its free space."
+        yield Verdict("damaged_file", "warn", "Damaged file", " ".join(texts), step)
+
+
+def _store(cluster: ClusterHealth) -> Iterator[Verdict]:
+    leader = cluster.leader
+    for node in [leader] if leader is not None and leader.has_status else cluster.members:
+        used_bytes = node.status.store_bytes or 0
+        limit_bytes = node.status.max_store_bytes
+        if limit_bytes > 0 and 100 * used_bytes >= STORE_WARNING_PERCENT * limit_bytes:
+            text = f"The store uses {size(used_bytes)} of {size(limit_bytes)}. Writes that do not fit are rejected."
+            step = "Delete keys, or raise max_store_bytes. A new limit, or a larger disk, counts only after a restart."
+            step += " Run 'cloudctl du' to see what fills the store."
+            yield Verdict("store_full", "warn", "Store nearly full", text, step)
+            return
+
+
+def _history(members: Sequence[Observed]) -> Iterator[Verdict]:
+    ages_s = [node.status.history_cut_seconds_ago for node in members]
+    if any(age_s is not None and age_s < HISTORY_CUT_WARNING_S for age_s in ages_s):
+        text = "Within the last hour, the oldest versions were dropped for lack of room. They cannot be restored."
+        step = "Free some space on the disks, or raise the smallest max_store_bytes. The leader's log says which was short."
+        yield Verdict("history_cut", "warn", "History cut short", text, step)
+
+
+def _crowding(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """Yield a finding if the capacity for leases, or for lock waiters, is nearly used up."""
+    leader_first = sorted(cluster.members, key=lambda node: node is not cluster.leader)
+    capacities = next((node.status.places for node in leader_first if node.status.places), {})
+    stop = "Stop the application if it leaks them."
+    if (leases := capacities.get("leases")) is not None and leases.owner_used:
+        revoke = f" Then end them: cloudctl lease revoke --owner {leases.owner}" if leases.owner else ""
+        yield Verdict("crowded", "warn", "Too many leases", _crowding_text(leases, "leases"), stop + revoke)
+    if (waiters := capacities.get("lock_waiters")) is not None and waiters.owner_used:
+        text = _crowding_text(waiters, "waiters for locks")
+        yield Verdict("crowded", "warn", "Too many waiters for locks", text, stop)
+
+
+def _crowding_text(capacity: PlacesDocument, what: str) -> str:
+    who_has = f"The token {capacity.owner} has" if capacity.owner else "Clients without an application's token have"
+    return f"There are {capacity.used:,} {what}, and there is room for {capacity.limit:,}. {who_has} {capacity.owner_used:,}."
+
+
+def _files(members: Sequence[Observed]) -> Iterator[Verdict]:
+    texts = [
+        f"{node.node_id} cannot use its new {', '.join(node.status.refused_files)}."
+        for node in members
+        if node.status.refused_files
+    ]
+    if texts:
+        step = (
+            "Correct the file before the node restarts. Its log says what is wrong; meanwhile it uses the old content."
+        )
+        yield Verdict("refused_file", "warn", "A file was refused", " ".join(texts), step)
+
+
+def _certificates(members: Sequence[Observed]) -> Iterator[Verdict]:
+    soon: dict[str, int] = {}
+    for node in members:
+        left_s = node.status.certificate_expires_in_seconds
+        is_due = (node.status.certificate_renew_in_seconds or 0) <= 0
+        if is_due and left_s is not None and left_s < CERTIFICATE_WARNING_S:
+            soon[node.node_id] = left_s
+    text = " ".join(f"A certificate of {name} {_expiry(left_s)}." for name, left_s in soon.items())
+    if any(left_s <= 0 for left_s in soon.values()):
+        yield Verdict("certificate_expires", "bad", "A certificate has expired", text, RENEW_STEP)
+    elif soon:
+        yield Verdict("certificate_expires", "warn", "A certificate expires", text, RENEW_STEP)
+
+
+def _expiry(left_s: int) -> str:
+    if left_s <= 0:
+        return "has expired"
+    days = left_s // _DAY_S
+    return f"expires in {days} days" if days > 1 else "expires within two days"
+
+
+def _versions(members: Sequence[Observed]) -> Iterator[Verdict]:
+    versions = names_by(members, lambda node: node.status.version)
+    if len(versions) > 1:
+        listed = "; ".join(f"{version} on {nodes}" for version, nodes in versions.items())
+        text = f"The members run {listed}. New features wait for the last one."
+        if all(version.rpartition(".")[0] in SAME_FORMAT_RELEASES for version in versions):
+            step = "Finish the upgrade or the downgrade, one node at a time. These versions read each other's data."
+        else:
+            step = "Take a backup: the last node's upgrade may be irreversible. Then finish the upgrade, one node at a time."
+        yield Verdict("mixed_versions", "warn", "Mixed versions", text, step)

@@ -1,5 +1,0 @@
-"""Records and logs what a node sees of stalls, queues, slow syncs and elections.
-
-These modules only observe: nothing that they find affects consensus or the store.
-:mod:`minicloud.verdict.causes` joins the records of all nodes.
-"""

@@ -1,0 +1,154 @@
+"""Parses TOML into the same types of values as ``json_text``.
+
+The text may hold secrets, so no error message contains a value.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from datetime import date
+from typing import Any
+
+from minicloud.parsing.json_text import NUMBER_OR_BOOLEAN, Literal
+from minicloud.parsing.text import WINDOWS_PATH, BadInput
+
+MAX_NESTING_COST = 2_000_000
+"""The base budget for the dotted names in a file, such as ``a.b.c``. ``_check_nesting`` explains
+how the cost of a name is computed. A single name with 1,000 parts fits into this budget.
+"""
+
+NESTING_COST_PER_CHARACTER = 16
+"""Each character of the file adds this much to the budget. The names in an ordinary file cost about
+1 per character.
+"""
+
+_ERROR = re.compile(
+    r"(?P<reason>.*?)(?: \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\))?", re.DOTALL
+)
+"""Splits a message of tomllib into its reason and its position."""
+
+_STRING_OR_COMMENT = re.compile(
+    "|".join(
+        (
+            r'"""(?:[^"\\]|\\.|"(?!""))*+"{0,5}',
+            r"'{3}(?:[^']|'(?!'{2}))*+'{0,5}",
+            r'"(?:[^"\\]|\\.)*+"?',
+            r"'[^']*+'?",
+            r"#[^\n]*",
+        )
+    ),
+    re.DOTALL,
+)
+"""Matches a string or a comment. The closing quotes are optional, so that an unclosed string is
+scanned only once, and not again from each quote inside it.
+"""
+
+_TIME = r"(?:\d{4}-\d\d-\d\d[Tt ])?\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:[Zz]|[-+]\d\d:\d\d)?"
+_STRING_OR_COMMENT_OR_TIME = re.compile(f"{_STRING_OR_COMMENT.pattern}|(?P<time>{_TIME})", re.DOTALL)
+_DOTTED_NAME = re.compile(r"(?P<section>\[[ \t]*+)?[\w-]++(?:[ \t]*+\.[ \t]*+[\w-]++)*+")
+"""Matches a name such as ``a.b.c``. The group ``section`` is set if it follows a ``[``."""
+
+_BACKSLASH = "in double quotes, a backslash begins an escape; put the value in single quotes"
+_REASONS = {
+    "Unescaped": _BACKSLASH,
+    "Invalid hex": _BACKSLASH,
+    "Invalid value": "text needs straight quotes",
+    "Cannot overwrite": "this name occurs twice",
+    "Expected '='": "expected NAME = value",
+    "Illegal character '\\n'": "expected a closing quote",
+}
+"""Maps the first words of a tomllib message to the clearer message that we show instead."""
+
+
+def parse(text: str) -> dict[str, Any]:
+    """Parse a TOML document. Raises BadInput.
+
+    Floats and times are kept as they are written. Integers are converted to decimal notation.
+    """
+    _check_nesting(text)
+    try:
+        return _parse(text)
+    except RecursionError:
+        raise BadInput("the TOML is nested too deeply") from None
+
+
+def _parse(text: str) -> dict[str, Any]:
+    document = _load(text)
+    for string in _STRING_OR_COMMENT.finditer(text):
+        if string[0].startswith('"') and WINDOWS_PATH.match(string[0].lstrip('"')):
+            raise BadInput(_BACKSLASH, text.count("\n", 0, string.start()) + 1)
+    # tomllib has validated the times, but it rounds them to microseconds. So parse the text again
+    # with the times in quotes, which keeps them as they are written.
+    with_quoted_times = _STRING_OR_COMMENT_OR_TIME.sub(_quote_time, text)
+    if with_quoted_times != text:
+        document = _load(with_quoted_times)
+    return dict(_as_written(document))
+
+
+def _check_nesting(text: str) -> None:
+    """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the memory.
+
+    For each part of a name, tomllib keeps the whole path to that part, which begins with the name
+    of the section. So the cost of a name is its number of parts times the length of that path.
+    Without a limit, parsing a file of 20 kB could take gigabytes of memory.
+    """
+    bare = _STRING_OR_COMMENT.sub(_blank_out, text)
+    budget = MAX_NESTING_COST + NESTING_COST_PER_CHARACTER * len(text)
+    deepest_section = 0
+    for name in _DOTTED_NAME.finditer(bare):
+        parts = name[0].count(".") + 1
+        budget -= parts * (deepest_section + parts)
+        if budget < 0:
+            raise BadInput("the dotted names are nested too deeply", bare.count("\n", 0, name.start()) + 1)
+        if name["section"]:
+            deepest_section = max(deepest_section, parts)
+
+
+def _blank_out(found: re.Match[str]) -> str:
+    """Replace a string or a comment by one word, and keep its line ends."""
+    return "x" + "\n" * found[0].count("\n")
+
+
+def _quote_time(found: re.Match[str]) -> str:
+    return f"'{found[0]}'" if found["time"] else found[0]
+
+
+def _load(text: str) -> dict[str, Any]:
+    try:
+        return tomllib.loads(text, parse_float=_fraction)
+    except ValueError as error:
+        found = _ERROR.fullmatch(str(error))
+        assert found is not None
+        message = found["reason"]
+        reason = next((said for words, said in _REASONS.items() if message.startswith(words)), message)
+        line = int(found["line"] or 0)
+        column = int(found["column"] or 0)
+        if line and text.split("\n")[line - 1][column - 1 : column] == "\xa0":
+            reason = "found a no-break space, as in text from a web page"
+        raise BadInput(f"expected valid TOML: {reason}", line, column) from None
+
+
+def _fraction(text: str) -> str:
+    """Keep a float as text. Return a Literal if the text is a valid JSON number; ``inf`` is not."""
+    text = text.replace("_", "").removeprefix("+")
+    return Literal(text) if NUMBER_OR_BOOLEAN.fullmatch(text) else text
+
+
+def _as_written(value: Any) -> Any:
+    """Convert the integers, booleans and dates in a document to their text."""
+    if isinstance(value, dict):
+        return {name: _as_written(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_as_written(item) for item in value]
+    if isinstance(value, int):
+        try:
+            return Literal(str(value).lower())
+        # Python limits the number of digits in a conversion between int and decimal text. tomllib
+        # has already refused a decimal number that is too long. But it accepts a hexadecimal number
+        # of any length, so such a number fails only here.
+        except ValueError:
+            raise BadInput("a whole number has too many digits; put it in quotes") from None
+    if isinstance(value, date):
+        return value.isoformat()
+    return value

@@ -1,0 +1,240 @@
+"""Parses YAML without guessing types: ``007``, ``1.10`` and ``12:30`` stay as they are written.
+
+The text may hold secrets, so no error quotes a value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import yaml
+
+from minicloud.parsing import yaml_spaces
+from minicloud.parsing.json_text import NUMBER_OR_BOOLEAN, Literal
+from minicloud.parsing.text import WINDOWS_PATH, BadInput, unusual_space_error
+from minicloud.parsing.value_counts import yaml_exceeds
+from minicloud.parsing.yaml_aliases import check_expansion
+
+MAX_OPEN_BRACKETS = 350
+"""The limit on how deeply ``[`` and ``{`` may be nested. A deeper file would hit Python's recursion
+limit anyway, but only after seconds of parsing.
+"""
+
+_TOO_DEEP = "it is nested too deeply"
+
+_DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
+"""Matches the text after a key if YAML takes the intended value for a comment, an anchor or a tag,
+as in ``color: #ff0000``.
+"""
+
+_DROPPED_ITEM = re.compile(r"[ \t]+#\S")
+"""Matches the text after a list's dash if YAML takes the intended item for a comment."""
+
+_TABS_AT_THE_END = re.compile(r"[ \t]*+[#\n\0]")
+"""Matches tabs before a comment or the end of a line. PyYAML ends its buffer with a NUL."""
+
+_QUOTE_IT = "put the value in single quotes"
+_REASONS = {
+    "undefined alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
+    "tag": f"a value that begins with ! is a tag; {_QUOTE_IT}",
+    "alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
+    "anchor": f"a value that begins with & is an anchor; {_QUOTE_IT}",
+    "block scalar": f"a value that begins with | or > continues on the next line; {_QUOTE_IT}",
+    "escape": f"in double quotes, a backslash begins an escape; {_QUOTE_IT}",
+    "'\\t' that cannot start": "use spaces, not tabs",
+    "cannot start any token": f"a value cannot begin with this character; {_QUOTE_IT}",
+    "while parsing a flow": "a value that begins with [ or { is a list or a mapping; put [::1]:9001 or ${NAME} in single quotes, "
+    "and check the commas and brackets",
+    "could not find expected ':'": "expected NAME: value, with a space after the colon",
+    "while scanning a quoted scalar": "expected a closing quote",
+    "mapping values are not": "mapping values are not allowed here; check the indentation, and put a value that has a "
+    "colon in single quotes",
+    "<block end>": "check the indentation, and that only spaces and a comment follow the value",
+    "another document": "expected one document, but --- begins another",
+}
+"""If a message of PyYAML contains one of these phrases, we show our own text instead. Most of
+PyYAML's messages quote a part of the value, which may be a secret.
+"""
+
+
+class Unquoted(str):
+    """Text without quotes that YAML 1.1 would take for a boolean, such as ``no``."""
+
+    __slots__ = ()
+
+
+class _Refused(yaml.MarkedYAMLError):
+    """An error whose message can be shown as it is."""
+
+
+class _Loader(yaml.SafeLoader):
+    """A loader that rejects duplicate keys. PyYAML would silently keep the last value."""
+
+    def scan_to_next_token(self) -> None:
+        """Skip to the next token, also across tabs that are not indentation.
+
+        YAML allows such tabs, but PyYAML rejects them.
+        """
+        skip: Callable[[], None] = super().scan_to_next_token
+        skip()
+        while self.buffer[self.pointer] == "\t" and (
+            self.flow_level or not self.allow_simple_key or _TABS_AT_THE_END.match(self.buffer, self.pointer)
+        ):
+            self.forward()
+            skip()
+
+    def fetch_flow_collection_start(self, token_class: Any) -> None:
+        """Refuse deep nesting early, because PyYAML checks every open bracket for each token."""
+        if self.flow_level >= MAX_OPEN_BRACKETS:
+            raise _Refused(problem=_TOO_DEEP, problem_mark=self.get_mark())
+        super().fetch_flow_collection_start(token_class)
+
+    def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
+        node = super().compose_mapping_node(anchor)
+        seen: set[str] = set()
+        for key, _ in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                raise _Refused(problem="a key must be a word, not a list or a mapping", problem_mark=key.start_mark)
+            if key.value in seen:
+                raise _Refused(problem=f"the key {key.value!r} occurs twice", problem_mark=key.start_mark)
+            seen.add(key.value)
+            if key.tag != "tag:yaml.org,2002:merge":
+                key.tag = "tag:yaml.org,2002:str"
+        return node
+
+
+def _as_written(loader: _Loader, node: yaml.ScalarNode) -> str:
+    """Return a scalar as its text, instead of converting it to a number, a boolean or a date."""
+    text = str(loader.construct_scalar(node))
+    if NUMBER_OR_BOOLEAN.fullmatch(text):
+        return Literal(text)
+    return Unquoted(text) if node.tag.endswith(":bool") else text
+
+
+_CONSTRUCTORS: dict[str, Any] = {
+    **dict.fromkeys(("bool", "int", "float", "timestamp", "value"), _as_written),
+    **dict.fromkeys(("set", "omap", "pairs"), _Loader.construct_undefined),
+    # Construct these eagerly. PyYAML's own constructors would allow a mapping or a list that
+    # contains itself.
+    "map": partial(_Loader.construct_mapping, deep=True),
+    "seq": partial(_Loader.construct_sequence, deep=True),
+}
+for _tag, _constructor in _CONSTRUCTORS.items():
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _constructor)
+
+
+def parse(text: str) -> tuple[Any, yaml.Node | None]:
+    """Return the document, and PyYAML's tree of nodes, which has the position of each value.
+
+    The document consists of dicts, lists, None, text and, for ``!!binary``, bytes. Raises BadInput.
+    """
+    with _explained(text):
+        loader = _Loader(text)
+        root = loader.get_single_node()
+        if root is None:
+            return None, None
+        check_expansion([root], len(text))
+        return loader.construct_document(root), root
+
+
+def documents(text: str) -> list[tuple[Any, yaml.Node]]:
+    """Parse a text with several documents. Return each non-empty document with its tree
+    of nodes.
+    """
+    with _explained(text):
+        loader = _Loader(text)
+        roots = [root for root in yaml.compose_all(text, _Loader) if not _is_empty(root)]
+        check_expansion(roots, len(text))
+        return [(loader.construct_document(root), root) for root in roots]
+
+
+def has_more_values(text: str, limit: int) -> bool:
+    """Return whether the documents have more than ``limit`` values, without building them."""
+    return yaml_exceeds(text, limit, _Loader)
+
+
+@contextmanager
+def _explained(text: str) -> Iterator[None]:
+    """Turn PyYAML's errors into BadInput."""
+    try:
+        yield
+    except BadInput:
+        raise
+    except yaml.MarkedYAMLError as error:
+        if copied := re.search(r"^ *([\w.-]+:)?\xa0", text, re.MULTILINE):
+            line = text.count("\n", 0, copied.start()) + 1
+            raise unusual_space_error("\xa0", line) from None
+        # PyYAML notices a missing colon or quote only in a later line. In that case, report the
+        # position where the key or the string began.
+        is_late = error.context in ("while scanning a simple key", "while scanning a quoted scalar")
+        mark = error.context_mark if is_late else error.problem_mark
+        reason = f"expected valid YAML: {_reason(error)}"
+        if mark is None:
+            raise BadInput(reason) from None
+        raise BadInput(reason, mark.line + 1, mark.column + 1) from None
+    except yaml.reader.ReaderError as error:
+        raise BadInput(
+            "expected valid YAML: found a control character", text.count("\n", 0, error.position) + 1
+        ) from None
+    except (ValueError, OverflowError):  # such as the escape \Uffffffff
+        raise BadInput(f"expected valid YAML: {_REASONS['escape']}") from None
+    except RecursionError:
+        raise BadInput(f"expected valid YAML: {_TOO_DEEP}") from None
+
+
+def reject_dropped_values(text: str, root: yaml.Node | None) -> None:
+    """Raise BadInput if a value is empty although text follows its key, as in ``color: #ff0000``.
+
+    Also raise BadInput if YAML takes the backslashes of a Windows path for escapes, as in
+    ``"C:\\temp"``, or a no-break space for text.
+    """
+    waiting = [] if root is None else [root]
+    seen = set()
+    while waiting:
+        node = waiting.pop()
+        if node in seen:
+            continue
+        seen.add(node)
+        yaml_spaces.check_value(text, node)
+        if (
+            isinstance(node, yaml.ScalarNode)
+            and node.style == '"'
+            and WINDOWS_PATH.match(text, node.start_mark.index + 1)
+        ):
+            raise BadInput(_REASONS["escape"], node.start_mark.line + 1)
+        if isinstance(node, yaml.SequenceNode):
+            waiting += node.value
+            for item in node.value:
+                if is_only_marked(item) or (_is_empty(item) and _DROPPED_ITEM.match(text, item.end_mark.index)):
+                    raise _dropped(item)
+        elif isinstance(node, yaml.MappingNode):
+            for key, value in node.value:
+                yaml_spaces.check_name(key)
+                if is_only_marked(value) or (_is_empty(value) and _DROPPED.match(text, key.end_mark.index)):
+                    raise _dropped(key)
+                waiting.append(value)
+
+
+def is_only_marked(node: yaml.Node) -> bool:
+    """Return whether a value consists only of an anchor or a tag, as in ``key: &abc``."""
+    return _is_empty(node) and node.end_mark.index > node.start_mark.index
+
+
+def _is_empty(node: yaml.Node) -> bool:
+    return isinstance(node, yaml.ScalarNode) and not node.value and not node.style
+
+
+def _dropped(node: yaml.Node) -> BadInput:
+    return BadInput(f"YAML drops text that begins with # & or !; {_QUOTE_IT}", node.end_mark.line + 1)
+
+
+def _reason(error: yaml.MarkedYAMLError) -> str:
+    problem = error.problem or ""
+    if isinstance(error, _Refused):
+        return problem
+    message = f"{error.context} {problem}"
+    return next((reason for words, reason in _REASONS.items() if words in message), problem)

@@ -1,0 +1,1 @@
+"""The file system, as the rest of the storage uses it."""

@@ -1,0 +1,334 @@
+"""The log of a running node: appends and syncs entries, starts and removes segment files.
+
+Two terms come from :mod:`minicloud.storage.wal.segment`. Each record stores a *proven offset*, which
+says how much of the segment was already synced when the record was written. A *mark* is a record
+without entries. A clean shutdown appends one, only to store the final proven offset.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+
+from minicloud.raft.entries import Entry
+from minicloud.storage.errors import DiskUnavailable
+from minicloud.storage.fs.atomic_files import detecting_full_disk, prepare, publish, replace_whole
+from minicloud.storage.fs.files import AppendFile, Files
+from minicloud.storage.fs.garbage import Garbage
+from minicloud.storage.wal.log_reader import LogContent
+from minicloud.storage.wal.segment import (
+    LOG_VERSION,
+    Segment,
+    SegmentContent,
+    SegmentHeader,
+    encode_records,
+    new_segment,
+    segment_path,
+)
+from minicloud.storage.wal.terms import TermRuns
+
+FIRST_SEGMENT = 1
+
+AHEAD_BYTES = 256 * 1024
+"""How much space is preallocated at a time, by writing zeros after the last record. This is enough
+for about 1,500 small writes. Writing the zeros takes up to 2 ms and slows down the next sync.
+"""
+
+LARGE_RECORD_BYTES = AHEAD_BYTES // 4
+"""No space is preallocated after a record of this size. The zeros would serve only a few more such
+records, and would nearly double the bytes that are written.
+"""
+
+_MARK = b""
+"""Payload of a mark: the empty record that a clean close writes, see :mod:`minicloud.storage.wal.segment`."""
+
+
+def first_segment_content() -> bytes:
+    """Return the content of the only segment of an empty log."""
+    return new_segment(FIRST_SEGMENT, SegmentHeader(next_index=1, starts_log=True))[0]
+
+
+def make_empty_log(files: Files) -> None:
+    """Create the log of a new data folder. Raises DiskUnavailable, OSError."""
+    replace_whole(files, segment_path(FIRST_SEGMENT), first_segment_content())
+
+
+class Log:
+    """The log segments of a data folder, with the newest one open for writing.
+
+    Every method raises OSError if a system call fails; nothing more may be written after that.
+
+    Args:
+        files: the data folder.
+        garbage: removes obsolete segments.
+        segment_bytes: size at which a new segment is started.
+        content: the log as it was read. Call :meth:`resume` or :meth:`replace_at_start` next.
+    """
+
+    def __init__(self, files: Files, garbage: Garbage, segment_bytes: int, content: LogContent) -> None:
+        self._files = files
+        self._garbage = garbage
+        self._segment_bytes = segment_bytes
+        self._segments = content.segments
+        self._terms = TermRuns(content.first_index)
+        for entry in content.entries:
+            self._terms.put(entry.index, entry.term)
+        self._file: AppendFile | None = None
+        self._synced = 0
+        """How many bytes of the newest segment are synced to disk."""
+        self._proven = 0
+        """The last value of ``_synced`` that was written into the segment itself, in its header or
+        as a proven offset. After a restart, only this many bytes are known to be synced.
+        """
+        self._zeroed = 0
+        """Size of the newest segment, including the preallocated zeros."""
+        self._closed_content: SegmentContent | None = None
+        """The content of the newest segment, if :meth:`resume` has found that this segment must not
+        be written to. The next append then starts a new segment.
+        """
+
+    # At the start
+
+    def resume(self, content: LogContent) -> None:
+        """Continue the log that was read. Raises DiskUnavailable."""
+        newest = content.newest
+        if newest.torn or self._has_unproven_entries(newest):
+            self._carry_over(newest)
+        elif newest.end > newest.proven or content.newest_version < LOG_VERSION:
+            # All entries are known to be on disk, so nothing needs to be copied. But we must not append to this segment:
+            # it has an old format, or it ends with a mark that may be only in the page cache.
+            # The first append starts a new segment instead.
+            self._closed_content = newest
+            # Only so that lost_segment notices if the file is replaced.
+            self._open(self._segments[-1])
+        else:
+            self._open(self._segments[-1])
+        self._discard(content.obsolete_paths)
+
+    @staticmethod
+    def _has_unproven_entries(newest: SegmentContent) -> bool:
+        return bisect_left(newest.offsets, newest.proven) < len(newest.offsets)
+
+    def _carry_over(self, newest: SegmentContent) -> None:
+        """Start a new, synced segment, and copy the records after ``newest.proven`` into it.
+
+        Those records are not known to be synced, so they may exist only in the page cache.
+        """
+        split = bisect_left(newest.offsets, newest.proven)
+        indexes = newest.first_indexes[split:] or [self.next_index]
+        carried = [bytes(payload) for payload in newest.payloads[split:]]
+        new = self._prepare(SegmentHeader(indexes[0], previous_bytes=newest.proven), carried)
+        new.first_index = min(indexes)
+        self._segments[-1].size = newest.proven
+        self._begin(new)
+
+    def replace_at_start(self, content: LogContent, next_index: int) -> None:
+        """Discard the log that was read and start an empty one. Raises DiskUnavailable."""
+        new = self.prepare_restart(next_index)
+        self._discard(content.obsolete_paths)
+        self.restart(new)
+
+    # While running
+
+    @property
+    def next_index(self) -> int:
+        """Index of the next entry."""
+        return self._terms.next_index
+
+    @property
+    def newest_number(self) -> int:
+        """Number of the newest segment."""
+        return self._segments[-1].number
+
+    @property
+    def durable_bytes(self) -> int:
+        """How much of the newest segment is known to be on disk."""
+        return self._synced if self._closed_content is None else self._closed_content.proven
+
+    @property
+    def size_bytes(self) -> int:
+        """Size of all segments."""
+        return sum(segment.size for segment in self._segments)
+
+    @property
+    def first_index(self) -> int:
+        """The index at which the oldest segment begins. No segment has an earlier entry."""
+        return self._segments[0].first_index
+
+    @property
+    def segments(self) -> Sequence[Segment]:
+        """The segments in use, the oldest first. Read only."""
+        return self._segments
+
+    def lost_segment(self) -> str:
+        """Return the path of a segment that somebody has removed, replaced or cut short; empty if there is none."""
+        if self._file is not None and not self._file.is_in_place():
+            return self._segments[-1].path
+        return next((each.path for each in self._segments if not self._files.has(each.path, each.size)), "")
+
+    def holds(self, index: int, term: int) -> bool:
+        """Return whether the log has, or had before compaction, an entry with that index and term."""
+        return self._terms.holds(index, term)
+
+    def append(self, entries: Sequence[Entry], encoded: bytes) -> None:
+        """Write entries as one record, in one system call. They are on disk after :meth:`sync`.
+
+        Args:
+            entries: consecutive entries. The first one follows the end of the log, or replaces an existing entry.
+            encoded: the same entries, encoded by encode_entries.
+
+        Raises:
+            DiskUnavailable: nothing changed.
+        """
+        if self._closed_content is not None:
+            self._carry_over(self._closed_content)
+        newest = self._segments[-1]
+        data = encode_records(newest.number, newest.size, self._synced, [encoded])
+        self._write(newest, data)
+        newest.size += len(data)
+        self._proven = self._synced
+        self._note(entries)
+
+    def _write(self, newest: Segment, data: bytes) -> None:
+        """Append a record. If a small one uses up the preallocated space, try to preallocate more."""
+        end = newest.size + len(data)
+        needs_zeros = end > self._zeroed and len(data) < LARGE_RECORD_BYTES
+        ahead = max(0, min(AHEAD_BYTES, self._segment_bytes - end)) if needs_zeros else 0
+        try:
+            self._write_or_undo(newest, data + bytes(ahead))
+        except DiskUnavailable:
+            if not ahead:
+                raise
+            ahead = 0
+            self._write_or_undo(newest, data)
+        self._zeroed = max(self._zeroed, end + ahead)
+
+    def _write_or_undo(self, newest: Segment, data: bytes) -> None:
+        assert self._file is not None
+        try:
+            try:
+                self._file.write_at(newest.size, data)
+            except OSError:
+                # Translate the error only after a failure, because entering this context manager
+                # takes longer than a small write.
+                with detecting_full_disk(self._files, newest.path):
+                    raise
+        except DiskUnavailable:
+            self._file.truncate(newest.size)
+            self._file.sync()  # otherwise, a power loss might bring back data that we report as not written
+            self._synced = self._zeroed = newest.size
+            raise
+
+    def _note(self, entries: Sequence[Entry]) -> None:
+        for segment in reversed(self._segments):
+            if segment.first_index <= entries[0].index:
+                break
+            segment.first_index = entries[0].index
+        if entries[0].term == entries[-1].term:
+            self._terms.put(entries[0].index, entries[0].term, len(entries))
+        else:
+            for entry in entries:
+                self._terms.put(entry.index, entry.term)
+
+    def sync(self) -> None:
+        """Return when all appended entries are on disk; start a new segment if this one is full."""
+        newest = self._segments[-1]
+        if newest.size == self._synced:
+            return
+        assert self._file is not None
+        self._file.sync()
+        self._synced = newest.size
+        if newest.size >= self._segment_bytes:
+            with contextlib.suppress(DiskUnavailable):  # keep using this segment until a new one fits on the disk
+                self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
+
+    def begin_segment(self) -> None:
+        """Start a new segment, unless the newest has no entries. Raises DiskUnavailable: nothing changed."""
+        self.sync()
+        newest = self._segments[-1]
+        if self._closed_content is not None:
+            self._carry_over(self._closed_content)
+        elif newest.first_index < self.next_index:
+            self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
+
+    def compact(self, through_index: int) -> None:
+        """Remove the oldest segments that hold no entries after ``through_index``.
+
+        Replaced entries do not count. If a segment has the entries 1 to 600, and the next segment
+        has replaced those from 10 on, a snapshot at index 9 makes the first segment obsolete.
+        """
+        while len(self._segments) > 1 and self._segments[1].first_index <= through_index + 1:
+            # The replacing record must be on disk first. If a power loss took that record, the
+            # log in the example would begin at 601, and leave a gap after the snapshot.
+            self.sync()
+            self._discard([self._segments.pop(0).path])
+
+    def prepare_restart(self, next_index: int) -> Segment:
+        """Write the first segment of a new, empty log under a temporary name. Pass the result to :meth:`restart`.
+
+        The two steps are separate so that a full disk is noticed here, before anything has changed.
+
+        Raises:
+            DiskUnavailable: nothing changed.
+        """
+        return self._prepare(SegmentHeader(next_index, starts_log=True))
+
+    def restart(self, new: Segment) -> None:
+        """Replace the log atomically with the result of :meth:`prepare_restart`. Returns once the change is on disk."""
+        # This comes first so that, if it fails, the object still describes the old segments.
+        self._begin(new)
+        old = self._segments[:-1]
+        self._segments = [new]
+        self._terms = TermRuns(new.first_index)
+        self._discard(segment.path for segment in old)
+
+    def _discard(self, paths: Iterable[str]) -> None:
+        for path in paths:
+            self._garbage.add(path)
+
+    def close(self) -> None:
+        """Write a mark and close the file.
+
+        The mark proves that all earlier records were synced. Without the mark, the next start would
+        mistake damage to the last records for a torn write.
+        """
+        newest = self._segments[-1]
+        if self._file is None:
+            return
+        if self._proven < self._synced == newest.size:
+            with contextlib.suppress(OSError):  # the mark is optional
+                mark = encode_records(newest.number, newest.size, self._synced, [_MARK])
+                self._file.write_at(newest.size, mark)
+                self._file.truncate(newest.size + len(mark))
+                self._file.sync()
+        self.abandon()
+
+    def abandon(self) -> None:
+        """Close the file without writing to it."""
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+    # New segments
+
+    def _prepare(self, header: SegmentHeader, carried: Sequence[bytes] = ()) -> Segment:
+        """Write a new segment to disk under a temporary name.
+
+        The file is not part of the log until :meth:`_begin` renames it.
+        """
+        number = self._segments[-1].number + 1
+        data, _ = new_segment(number, header, carried)
+        prepare(self._files, segment_path(number), data)
+        return Segment(number, len(data), header.next_index)
+
+    def _begin(self, new: Segment) -> None:
+        publish(self._files, new.path)
+        self._closed_content = None
+        self._segments.append(new)
+        self.abandon()
+        self._open(new)
+
+    def _open(self, segment: Segment) -> None:
+        self._file = self._files.open_append(segment.path, insist=True)
+        self._synced = self._proven = self._zeroed = segment.size

@@ -1,0 +1,345 @@
+"""One segment of the log: its format, and how to tell a torn write from damage.
+
+A segment consists of a line with its kind and version, a header record, and log records. Each log record has
+
+=========  ============================================================================================
+bytes      what
+=========  ============================================================================================
+8          length and checksum (:mod:`minicloud.storage.frames`; the salt is the segment's number)
+4          the *proven* offset: how much of this segment was synced when this record was written
+the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; empty in a *mark*
+=========  ============================================================================================
+
+**The tail.** An invalid record at an offset X of the newest segment is either torn or damaged.
+
+- *Torn*: it was written, but not synced before the power failed. Neither this record nor any later one was
+  acknowledged, so the log ends at X.
+- *Damaged*: it was synced, and corrupted later. The whole log is then unusable.
+
+If a later record has a proven offset above X, the record at X was synced, so it is damaged. Otherwise, the record at X and all
+later ones were part of one sync that may not have finished. The disk writes sectors in any order, so an unfinished sync can leave
+holes: unwritten sectors, which still hold zeros. There are two cases:
+
+- A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is torn. Without a hole, it was
+  written completely and must have been damaged later.
+- No valid record follows. The record at X is treated as torn, although it may be damaged. To make such damage detectable, a
+  clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records. If the mark
+  is lost together with the last records, :mod:`minicloud.storage.extent` notices that.
+
+**Zeros.** Space in the newest segment is preallocated with zeros. Most appends then leave the file size unchanged, so the sync
+need not write a new size and takes half the time. If only zeros follow the last record, nothing is torn.
+
+**Replacement.** Valid records are never changed on disk. A record may begin at an index that the log already has. It then
+replaces the entry at that index and all entries after it, including those in earlier segments.
+
+**Restart.** Records after the highest proven offset may be only in the page cache. Syncing them again is not enough: if an
+earlier sync failed, the system treats their pages as written and skips them. So a restart copies these records to a new segment,
+which is synced before it is renamed. The new header says how much of the previous segment is valid.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+import msgspec
+from attrs import Factory, define, evolve, frozen
+
+from minicloud.storage.errors import Damaged
+from minicloud.storage.frames import HEADER_BYTES, MAX_PAYLOAD_BYTES, BadFrame, check_magic, frame, magic, parse_frame
+from minicloud.storage.fs.files import Files, names_in, read_all
+from minicloud.wire.limits import MAX_MANY_BYTES
+
+LOG_FOLDER = "log"
+
+LOG_VERSION = 2
+"""Version of new segments. In version 1 each record holds one entry, and no space is preallocated."""
+
+_KIND = "log"
+_PROVEN_BYTES = 4
+_NO_HEADER = bytes(HEADER_BYTES)
+_UNWRITTEN = bytes(12)
+"""Only preallocated space has this many zeros in a row. Entries are JSON, which has none."""
+_SECTOR_BYTES = 512
+"""The smallest unit that a disk writes completely or not at all; larger sectors are multiples of it."""
+_HEADER_READ_BYTES = 4096
+"""Upper bound on the size of the first line plus the header."""
+_ENTRY_FRAME_BYTES = 2048
+"""Upper bound on the size of an encoded entry without its command."""
+_NAME = re.compile(r"([0-9]{16})\.log")
+_POSSIBLE_RECORD = re.compile(rb"\x00(?!\x00{11})")
+"""Matches where a record can begin: at a zero byte, the high byte of its length. It does not match at twelve zeros in a row, which
+are unwritten space."""
+
+assert MAX_MANY_BYTES + _ENTRY_FRAME_BYTES + _PROVEN_BYTES <= MAX_PAYLOAD_BYTES, "the largest entry fits"
+
+
+@frozen
+class SegmentHeader:
+    """The header record of a segment."""
+
+    next_index: int
+    """The log index at which this segment begins. Entries copied from the previous segment count as part of this one."""
+    previous_bytes: int = 0
+    """How many bytes of the previous segment are valid. Any records after those bytes were torn, or were copied to this segment."""
+    carried_bytes: int = 0
+    """Size of the records that were copied from the previous segment. They were synced together with this header."""
+    starts_log: bool = False
+    """Whether the log starts here, at ``next_index``. Earlier segments are then obsolete."""
+    version: int = LOG_VERSION
+    """The version in the first line of the segment."""
+
+
+@define
+class Segment:
+    """The position of a segment in the log."""
+
+    number: int
+    size: int
+    """How many bytes of the segment are valid."""
+    first_index: int
+    """The log index at which the segment begins. It is lowered if a record replaces entries before that index."""
+
+    @property
+    def path(self) -> str:
+        """The segment's path in the data folder."""
+        return segment_path(self.number)
+
+
+@define
+class SegmentContent:
+    """The content of a segment, as read from disk."""
+
+    payloads: list[memoryview] = Factory(list)
+    """The encoded entries of each record, in file order. Records without entries are omitted."""
+    offsets: list[int] = Factory(list)
+    """The offset of each of these records."""
+    first_indexes: list[int] = Factory(list)
+    """The first index in each of these records, once they are decoded."""
+    end: int = 0
+    """Where the last valid record ends."""
+    proven: int = 0
+    """How much of the segment is known to be on disk."""
+    torn: str = ""
+    """Why the record at ``end`` is torn; empty if no record is torn."""
+
+
+def segment_path(number: int) -> str:
+    """Return the path of that segment in the data folder."""
+    return f"{LOG_FOLDER}/{number:016d}.log"
+
+
+def segment_numbers(files: Files) -> list[int]:
+    """Return the numbers of all segments, in order. Other files are ignored."""
+    matches = (_NAME.fullmatch(name) for name in names_in(files, LOG_FOLDER))
+    return [int(match[1]) for match in matches if match is not None]
+
+
+def new_segment(number: int, header: SegmentHeader, carried: Iterable[bytes] = ()) -> tuple[bytes, int]:
+    """Return the content of a new segment, and the offset of its first log record.
+
+    Args:
+        number: the segment's number.
+        header: the header to write; ``carried_bytes`` is computed from ``carried``.
+        carried: payloads of the records that are copied from the previous segment.
+    """
+    payloads = list(carried)
+    carried_bytes = sum(HEADER_BYTES + _PROVEN_BYTES + len(payload) for payload in payloads)
+    start = magic(_KIND, LOG_VERSION)
+    fields = {
+        "next_index": header.next_index,
+        "previous_bytes": header.previous_bytes,
+        "carried_bytes": carried_bytes,
+        "starts_log": header.starts_log,
+    }
+    start += frame(number, len(start), msgspec.json.encode(fields))
+    return start + encode_records(number, len(start), 0, payloads), len(start)
+
+
+def encode_records(number: int, offset: int, proven: int, payloads: Iterable[bytes]) -> bytes:
+    """Encode payloads as records to be written at ``offset`` of segment ``number``. An empty payload makes a mark.
+
+    ``proven`` is how many bytes of the segment are synced now.
+    """
+    proven_field = proven.to_bytes(_PROVEN_BYTES, "big")
+    records: list[bytes] = []
+    for payload in payloads:
+        record = frame(number, offset, proven_field, payload)
+        records.append(record)
+        offset += len(record)
+    return b"".join(records)
+
+
+def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
+    """Return a segment's header, and where its records begin.
+
+    Raises:
+        Damaged, UnsupportedFormat: the header is unreadable. It cannot be torn: a segment is synced before it gets its final name.
+    """
+    path = segment_path(number)
+    file = files.open_read(path)
+    try:
+        data = file.read(0, _HEADER_READ_BYTES)
+    finally:
+        file.close()
+    version = _version_of(data)
+    start = check_magic(data, _KIND, files.describe(path), version)
+    payload = parse_frame(data, start, number, start)
+    if isinstance(payload, BadFrame):
+        raise Damaged(files.describe(path), start, payload.reason)
+    header = msgspec.json.decode(payload, type=SegmentHeader)
+    return evolve(header, version=version), start + HEADER_BYTES + len(payload)
+
+
+def _version_of(start: bytes) -> int:
+    return 1 if start.startswith(magic(_KIND, 1)) else LOG_VERSION
+
+
+class SegmentChecker:
+    """Checks the bytes of a segment that are valid now. They arrive in order, in pieces."""
+
+    def __init__(self, segment: Segment) -> None:
+        self._segment = evolve(segment)  # a copy, because the segment may grow
+        self._pending = bytearray()
+        self._offset = 0
+        """The position of ``_pending`` in the file."""
+
+    def feed(self, data: bytes) -> None:
+        """Check the next piece. The first must hold the first line. Raises Damaged or UnsupportedFormat."""
+        segment = self._segment
+        position = 0 if self._offset else check_magic(data, _KIND, segment.path, _version_of(data))
+        self._pending += data
+        while True:
+            found = parse_frame(self._pending, position, segment.number, self._offset + position)
+            if isinstance(found, BadFrame):
+                break
+            position += HEADER_BYTES + len(found)
+        self._offset += position
+        del self._pending[:position]
+        if not found.is_short:
+            raise Damaged(segment.path, self._offset, found.reason)
+
+    def finish(self) -> None:
+        """End the input. Raises Damaged if a record is missing or incomplete."""
+        if self._offset != self._segment.size:
+            raise Damaged(self._segment.path, self._offset, "it is cut short")
+
+
+def read_older_segment(files: Files, number: int, start: int, size: int) -> SegmentContent:
+    """Return the content of a segment other than the newest.
+
+    Such a segment cannot be torn, because its valid bytes were synced before the next segment was
+    created.
+
+    Args:
+        files: the data folder.
+        number: the segment's number.
+        start: offset of the first log record.
+        size: number of valid bytes.
+
+    Raises:
+        Damaged: these bytes differ from what was written.
+    """
+    path = segment_path(number)
+    data = memoryview(read_all(files, path))[:size]
+    content = SegmentContent(end=start, proven=size)
+    bad = _read_records(data, number, content)
+    if bad is None and content.end != size:
+        bad = BadFrame("it is cut short")
+    if bad is not None:
+        raise Damaged(files.describe(path), content.end, bad.reason)
+    return content
+
+
+def is_unfinished(files: Files, number: int, size: int) -> bool:
+    """Return whether a segment with ``size`` valid bytes was copied before they were all written."""
+    data = read_all(files, segment_path(number))[:size]
+    return len(data) < size or _UNWRITTEN in data
+
+
+def read_newest_segment(files: Files, number: int, header: SegmentHeader, start: int) -> SegmentContent:
+    """Return the content of the newest segment, up to a torn record.
+
+    Raises:
+        Damaged: data that was on disk differs from what was written.
+    """
+    path = segment_path(number)
+    data = memoryview(read_all(files, path))
+    content = SegmentContent(end=start, proven=start + header.carried_bytes)
+    bad = _read_records(data, number, content)
+    if bad is None and content.end < content.proven:
+        bad = BadFrame("it is cut short")
+    if bad is not None:
+        if content.end < content.proven or not _is_torn(data, number, content.end):
+            raise Damaged(files.describe(path), content.end, bad.reason)
+        content.torn = bad.reason
+    return content
+
+
+def _read_records(data: memoryview, number: int, content: SegmentContent) -> BadFrame | None:
+    """Read records into ``content``, starting at ``content.end``. Return the first error, or None if all records are valid."""
+    position = content.end
+    while position < len(data):
+        if data[position : position + HEADER_BYTES] == _NO_HEADER and not bytes(data[position:]).strip(b"\0"):
+            return None
+        payload = parse_frame(data, position, number, position)
+        if isinstance(payload, BadFrame):
+            return payload
+        if len(payload) < _PROVEN_BYTES:
+            return BadFrame("a record is too short")
+        content.proven = max(content.proven, _proven(payload))
+        if len(payload) > _PROVEN_BYTES:
+            content.payloads.append(payload[_PROVEN_BYTES:])
+            content.offsets.append(position)
+        position += HEADER_BYTES + len(payload)
+        content.end = position
+    return None
+
+
+def _proven(payload: memoryview) -> int:
+    return int.from_bytes(payload[:_PROVEN_BYTES], "big")
+
+
+def _is_torn(data: memoryview, number: int, bad: int) -> bool:
+    """Return whether the invalid record at offset ``bad`` can be a torn write (see the top of this file)."""
+    first_later = 0
+    for position, payload in _later_records(data, number, bad):
+        if _proven(payload) > bad:
+            return False
+        first_later = first_later or position
+    if not first_later:
+        return True
+    length = max(1, first_later - bad - HEADER_BYTES)  # the record's own length field may be damaged
+    # Even an intact record begins with zeros: the high bytes of its length. Skip them when looking for an unwritten sector.
+    leading_zeros = 4 - (length.bit_length() + 7) // 8
+    return _misses_a_sector(data, bad + leading_zeros, first_later)
+
+
+def _later_records(data: memoryview, number: int, bad: int) -> Iterator[tuple[int, memoryview]]:
+    """Find the valid records after an invalid one, at any offset."""
+    position = bad + 1
+    while (match := _POSSIBLE_RECORD.search(data, position)) is not None:
+        payload = _plausible_record(data, match.start(), number)
+        if payload is None:
+            position = match.start() + 1
+        else:
+            yield match.start(), payload
+            position = match.start() + HEADER_BYTES + len(payload)
+
+
+def _plausible_record(data: memoryview, position: int, number: int) -> memoryview | None:
+    proven_at = position + HEADER_BYTES
+    if int.from_bytes(data[proven_at : proven_at + _PROVEN_BYTES], "big") > position:
+        return None  # a proven offset never exceeds the record's own offset; this check is cheaper than a checksum
+    payload = parse_frame(data, position, number, position)
+    return None if isinstance(payload, BadFrame) or len(payload) < _PROVEN_BYTES else payload
+
+
+def _misses_a_sector(data: memoryview, start: int, end: int) -> bool:
+    """Return whether a sector in ``data[start:end]`` is all zeros. The first and last sector may be partial."""
+    while start < end:
+        sector_end = min(end, (start // _SECTOR_BYTES + 1) * _SECTOR_BYTES)
+        if not any(data[start:sector_end]):
+            return True
+        start = sector_end
+    return False

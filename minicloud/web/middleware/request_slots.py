@@ -1,0 +1,96 @@
+"""Limits how many long-running requests of each kind a node serves at a time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Hashable
+from typing import Any
+
+from twisted.logger import Logger
+
+from minicloud.common.status import RaftStatusDocument
+from minicloud.common.throttle import Throttle
+from minicloud.http.limits import LASTING_SHARE, SHARE_OF_ONE_ADDRESS
+from minicloud.http.messages import Request
+from minicloud.http.problems import Problem
+from minicloud.http.slots import QueuedSlots, Slots
+from minicloud.web.limits import (
+    EXPORT_PATIENCE_S,
+    MAX_EXPORTS,
+    MAX_IMPORTS,
+    MAX_LARGE_APPLIES,
+    MAX_LARGE_FORGETS,
+    MAX_STREAMS,
+    MAX_WAITER_SHARE,
+    MAX_WATCHER_SHARE,
+)
+
+_log = Logger(namespace="minicloud.web.request_slots")  # Users' log filters know this name.
+
+
+class RequestSlots:
+    """``connections`` is the node's connection limit. ``owner`` returns whose request it is."""
+
+    def __init__(self, connections: int, owner: Callable[[Any], Hashable], reactor: Any) -> None:
+        here = "on this node; try again, or ask another node."
+        of_one_address = connections * SHARE_OF_ONE_ADDRESS * LASTING_SHARE
+        lasting = Slots(of_one_address, f"streams and waits from your address are open {here}", owner, per_address=True)
+        self.lasting = lasting
+        """The limit on all streams and waits of one client address together."""
+        self.exports = QueuedSlots(MAX_EXPORTS, f"clients read many keys {here}", owner, reactor, EXPORT_PATIENCE_S)
+        self.imports = Slots(MAX_IMPORTS, f"imports are in progress {here}", owner)
+        self.large_applies = Slots(MAX_LARGE_APPLIES, "large applies or copies are in progress; try again.", owner)
+        self.large_forgets = Slots(MAX_LARGE_FORGETS, "requests forget many keys at the moment; try again.", owner)
+        self.watch_streams = WatchSlots(
+            connections * MAX_WATCHER_SHARE, f"clients watch keys {here}", owner, lasting, reactor.seconds
+        )
+        self.lock_waits = Slots(connections * MAX_WAITER_SHARE, f"requests wait for locks {here}", owner, lasting)
+        self.event_streams = Slots(
+            MAX_STREAMS, "event streams are open; close a page, or use format=json.", owner, lasting
+        )
+
+
+class WatchSlots(Slots):
+    """Slots whose refusals show in the log and the status.
+
+    Clients retry a refused watch, so nobody else may notice that they get no changes.
+    """
+
+    def __init__(
+        self, limit: float, what: str, owner_of: Callable[[Any], Hashable], within: Slots, now: Callable[[], float]
+    ) -> None:
+        super().__init__(limit, what, owner_of, within)
+        self._now = now
+        self._warnings = Throttle(now)
+        self._refused_count = 0
+        self._refused_at = 0.0
+
+    def take(self, request: Request, may_exceed: bool = False) -> None:
+        """See Slots."""
+        try:
+            super().take(request, may_exceed)
+        except Problem:
+            self._refused_count += 1
+            self._refused_at = self._now()
+            if self._warnings.admits():
+                self._log_refusal(request)
+            raise
+
+    def _log_refusal(self, request: Request) -> None:
+        counts = Counter(each.address for each in self._holders)
+        busiest = max(counts, key=counts.__getitem__, default=request.address)
+        _log.warn(
+            "refused a watch from {address} ({refused} since this node started), because too many watches or waits "
+            "are open. Of {watches} watches, {most} come from {busiest}. Run cloudctl top",
+            address=request.address,
+            refused=self._refused_count,
+            watches=len(self),
+            most=counts[busiest],
+            busiest=busiest,
+        )
+
+    def describe(self, status: RaftStatusDocument) -> None:
+        """Add the refusals to a node's status."""
+        status.refused_watches = self._refused_count
+        if self._refused_count:
+            status.watch_refused_seconds_ago = int(self._now() - self._refused_at)

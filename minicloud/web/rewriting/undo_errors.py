@@ -1,0 +1,128 @@
+"""The errors and remarks about changes that an undo cannot take back (revert)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from minicloud.common.revision_lists import format_revisions
+from minicloud.http.problems import Code, Problem
+from minicloud.kv.history.plans import EditPlan, LeftOut
+from minicloud.web.limits import KEYS_IN_DETAIL
+from minicloud.web.points_in_time import Reach, reach_of
+from minicloud.web.problems import OBSTACLES
+from minicloud.web.request import KvRequest
+from minicloud.web.rewriting.documents import left_out_keys
+from minicloud.web.rewriting.options import UndoOptions
+from minicloud.web.site import Site
+
+
+async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -> Problem:
+    """Return the error for an undo that cannot take back everything.
+
+    The error is a 409 if a key has changed or is in use, and otherwise a 410. Both name the
+    keys.
+    """
+    advice = _advice(plan)
+    fields: dict[str, Any] = {
+        "keys": left_out_keys(plan),
+        "key_count": len(plan.left_out),
+        "partial_helps": bool(plan.edits),
+        "partial_only_deletes": 0 < plan.deleted == len(plan.edits),
+    }
+    blocking = next((each for each in plan.left_out if each.reason != "unknown"), None)
+    if blocking is not None:
+        record = site.node.store.get(blocking.key)
+        current_revision = None if record is None else record.revision
+        detail = f"{_keys_in_the_way(plan.left_out)}. {advice}"
+        return Code.CONFLICT(detail, key=blocking.key, current_revision=current_revision, **fields)
+    if names_only_empty_revisions(plan, request.options):
+        detail = f"{empty_revisions(plan)} {advice}"
+        fields |= {"known_since_time": None, "keeps_history": bool(site.node.store.history.rules)}
+        return Code.NOT_KEPT(detail, key=None, known_since=None, **fields)
+    key = plan.left_out[0].key if plan.left_out else None
+    fault = _what_is_unknown(plan, request.options.by)
+    return (await _reach(site, request, plan, key)).problem(fault, advice, key=key, **fields)
+
+
+async def _reach(site: Site, request: KvRequest[UndoOptions], plan: EditPlan, key: str | None) -> Reach:
+    """Return how far back the history goes for the keys of this undo."""
+    if request.options.named_revisions and key is not None:
+        reach = await reach_of(site, request, key, is_prefix=False)
+    else:
+        reach = await reach_of(site, request, request.options.name, is_prefix=not request.options.key)
+    if reach.earliest is not None and reach.earliest.revision <= plan.at:
+        # The history has the values of that moment, so what it lacks is their authors. An error
+        # that named an earliest moment would mislead the user, who has not gone back further
+        # than that.
+        return Reach(reach.keeps_history, None)
+    return reach
+
+
+def names_only_empty_revisions(plan: EditPlan, options: UndoOptions) -> bool:
+    """Return whether the request names revisions, and none of them has changed a permanent key."""
+    return bool(plan.empty_revisions) and len(plan.empty_revisions) == len(options.named_revisions)
+
+
+def _advice(plan: EditPlan) -> str:
+    """Return the closing sentences of the error message for an undo that cannot be carried out.
+
+    If some keys could be reverted, the text suggests the parameter ``partial``, which reverts only
+    those keys.
+    """
+    if not plan.edits:
+        return "Nothing was changed."
+    keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"
+    return f"Nothing was changed. With partial, the undo takes back the other {keys}."
+
+
+def _keys_in_the_way(left_out: list[LeftOut]) -> str:
+    """Return the first sentence of a 409, which names the keys that block the undo."""
+    reasons = {**OBSTACLES, "unknown": "has an unknown history"}
+    text = ", ".join(f"{each.key!r} {reasons[each.reason]}" for each in left_out[:KEYS_IN_DETAIL])
+    if len(left_out) == 1:
+        return f"The key {text}"
+    return f"{len(left_out)} keys cannot be taken back: {text}{_and_more(left_out)}"
+
+
+def _what_is_unknown(plan: EditPlan, author: str) -> str:
+    """Return the start of a 410's message, which says what the history no longer has."""
+    if plan.left_out:
+        names = ", ".join(repr(each.key) for each in plan.left_out[:KEYS_IN_DETAIL])
+        keys = "key" if len(plan.left_out) == 1 else "keys"
+        return f"The earlier state of the {keys} {names}{_and_more(plan.left_out)} is not known"
+    if plan.unknown_revisions:
+        return f"The history may have lost changes of {_revisions_text(plan.unknown_revisions)}"
+    if author and not plan.edits:
+        return f"No change by {author!r} is known that could be taken back, but the history has lost changes"
+    return "It is not known which keys there were at that moment"
+
+
+def empty_revisions(plan: EditPlan) -> str:
+    """Return the sentence for an undo of revisions that have nothing to take back."""
+    return f"No permanent key was changed by {_revisions_text(plan.empty_revisions)}."
+
+
+def unchecked_changes(plan: EditPlan, author: str) -> str:
+    """Return the remark that the history may have lost some of the author's changes."""
+    lost = []
+    if count := len(plan.unchecked):
+        keys = "1 key" if count == 1 else f"{count} keys"
+        lost.append(f"earlier changes of {keys} that others have written since")
+    if plan.has_unchecked_deletes:
+        lost.append("some deleted keys")
+    return lost_changes(", and ".join(lost), author)
+
+
+def lost_changes(what: str, author: str) -> str:
+    """Return the remark that the history has lost ``what``, which the author may have written."""
+    return f"The history has lost {what}. If {author!r} has made any of those changes, they stay."
+
+
+def _revisions_text(revisions: list[int]) -> str:
+    noun = "revision" if len(revisions) == 1 else "revisions"
+    return f"the {noun} {format_revisions(revisions)}"
+
+
+def _and_more(left_out: list[LeftOut]) -> str:
+    more = len(left_out) - KEYS_IN_DETAIL
+    return f", and {more} more" if more > 0 else ""

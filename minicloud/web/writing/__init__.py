@@ -1,0 +1,1 @@
+"""Code that is shared by the routes that write."""

@@ -1,0 +1,77 @@
+"""Finds the author and the note of a write. The history of the keys records both.
+
+An attribution also carries an application's token to the leader's check in ``node.writes.revocations``.
+So each command that a route proposes for an application needs an attribution from this module.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from minicloud.common.limits import MAX_NOTE_CHARACTERS
+from minicloud.http.problems import Code
+from minicloud.kv.history.versions import UNATTRIBUTED, Attribution
+from minicloud.node.writes.revocations import ByToken
+from minicloud.web.options import OptionKind, matching, percent_decode
+from minicloud.web.routing import Header
+
+if TYPE_CHECKING:
+    from minicloud.web.request import KvRequest
+    from minicloud.web.site import Site
+
+NOTE = Header(
+    "Minicloud-Note",
+    f"Why this change is made, for the history: up to {MAX_NOTE_CHARACTERS} characters, as percent-encoded UTF-8.",
+    "(?:[^%]|%[0-9A-Fa-f]{2})*",
+    (),
+)
+"""Each route that changes permanent keys declares this header."""
+
+# These names cannot collide with a token's name, which never contains parentheses.
+_ADMINISTRATOR = Attribution("(admin)")
+_ANONYMOUS = Attribution("(anonymous)")
+
+_AUTHOR_PATTERN = r"[A-Za-z0-9._-]{1,64}|\(admin\)|\(anonymous\)"
+
+AUTHOR = OptionKind(
+    "the name of a token, (admin) or (anonymous)",
+    lambda text: text if re.fullmatch(_AUTHOR_PATTERN, text) else None,
+    matching(_AUTHOR_PATTERN, examples=["deploy"]),
+)
+"""The type of a query parameter that names an author."""
+
+
+def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
+    """Return the author and the note of a command, and mark its request as submitted.
+
+    Call this just before proposing the command. Raises Problem (400).
+    """
+    request.is_submitted = True
+    attribution = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
+    if request.token is not None:
+        attribution = ByToken(request.token.name, token=request.token)
+    if b"minicloud-note" not in request.headers:
+        return attribution
+    return replace(attribution, note=_note(request.headers[b"minicloud-note"]))
+
+
+def lock_attribution_of(request: KvRequest[Any]) -> Attribution:
+    """Like :func:`attribution_of`, for the commands of locks, which record no author."""
+    request.is_submitted = True
+    return UNATTRIBUTED if request.token is None else ByToken(token=request.token)
+
+
+def _note(raw: bytes) -> str:
+    note = None
+    decoded = percent_decode(raw)
+    with suppress(UnicodeDecodeError):
+        note = None if decoded is None else decoded.decode("utf-8")
+    if note is None:
+        raise Code.BAD_REQUEST("Minicloud-Note: expected percent-encoded UTF-8. Write a percent sign as %25.")
+    if len(note) > MAX_NOTE_CHARACTERS:
+        raise Code.BAD_REQUEST(f"Minicloud-Note: a note has at most {MAX_NOTE_CHARACTERS} characters, not {len(note)}.")
+    return note

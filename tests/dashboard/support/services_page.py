@@ -1,0 +1,70 @@
+"""The Services view as a user reads it, and records for it to show."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import msgspec
+from attrs import frozen
+
+from minicloud.client.settings.records import RECORD_TTL_S, InstanceRecord, InstanceState, records_prefix
+from minicloud.common.services import lock_of
+from tests.dashboard.support.browser import Browser, Page
+from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.real_node import send
+from tests.support.cluster import Node
+
+CARDS = "[...document.querySelectorAll('#services-list > li')]"
+HEADS = f"{CARDS}.map((card) => [...card.querySelector('summary').children].map((part) => part.textContent))"
+"""The name, the result and the progress of each service."""
+ROWS = (
+    "[...document.querySelectorAll('#services tbody tr')].map((row) => [...row.cells].map((cell) => cell.textContent))"
+)
+
+WAITING = {"state": InstanceState.WAITING, "newest_revision": 14, "lacks": ("POOL",), "lacks_count": 1}
+FAILED = WAITING | {"state": InstanceState.FAILED, "has_failed": True, "reason": "the program ended with status 1"}
+
+
+def record_key(service: str, instance: str) -> str:
+    return records_prefix(lock_of(service)) + instance
+
+
+def record(**fields: Any) -> bytes:
+    """Return a record as ``cloudctl`` encodes it. Without fields, the instance is current."""
+    current = {
+        "state": InstanceState.CURRENT,
+        "prefixes": ("shop/",),
+        "revision": 12,
+        "newest_revision": 12,
+        "checked_revision": 50,
+    }
+    return msgspec.json.encode(InstanceRecord(**current | fields))
+
+
+def publish(node: Node, service: str, instance: str, value: bytes, ttl_s: float = RECORD_TTL_S) -> None:
+    send(node, "PUT", f"/kv/{record_key(service, instance)}?ttl={ttl_s}s", value)
+
+
+def publish_on_fakes(nodes: FakeNodes, service: str, instance: str, value: bytes) -> None:
+    nodes.put(record_key(service, instance), value, ttl_ms=int(RECORD_TTL_S * 1000))
+
+
+@frozen
+class ServicesPage:
+    """A page with the Services view."""
+
+    page: Page
+
+    @classmethod
+    async def open(cls, browser: Browser, dashboard: str, **size: int) -> ServicesPage:
+        return cls(await browser.open(f"{dashboard}#services", **size))
+
+    async def until_heads(self, *heads: list[str]) -> None:
+        await self._until_equal(HEADS, heads)
+
+    async def until_rows(self, *rows: list[str]) -> None:
+        await self._until_equal(ROWS, rows)
+
+    async def _until_equal(self, expression: str, expected: object) -> None:
+        await self.page.until(f"JSON.stringify({expression}) === JSON.stringify({json.dumps(expected)})")

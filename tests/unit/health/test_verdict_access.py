@@ -1,0 +1,81 @@
+"""The verdicts on open nodes, refused watches and expiring tokens, from made-up documents."""
+
+import pytest
+
+from minicloud.health import Observed, judge, judge_one_node, restart_risks
+
+
+def cluster(*statuses):
+    """Return the voters n1, n2 and so on, with these fields in their statuses. n1 leads."""
+    nodes = []
+    for number, fields in enumerate(statuses, 1):
+        status = {"state": "Leader" if number == 1 else "Follower", "leader_id": "n1", "failed_links": {}}
+        nodes.append(Observed(f"n{number}", "Voter", status | fields, responds=True))
+    return nodes
+
+
+@pytest.mark.parametrize(
+    ("statuses", "code", "text"),
+    [
+        (({"auth_reads": True}, {}, {"auth_reads": False}), "open_reads", "all keys on n3 without"),
+        (({}, {"watch_refused_seconds_ago": 0}, {}), "watches_refused", ", n2 had no room"),
+        (({"expiring_tokens": 2}, {}, {}), "token_expires", "2 tokens of applications expire"),
+    ],
+)
+def test_a_warning_changes_neither_the_code_nor_the_check_nor_the_troubles(statuses, code, text):
+    nodes = cluster(*statuses)
+    verdict = judge(nodes)
+    assert (verdict.code, verdict.level, verdict.title) == ("healthy", "ok", "Healthy, with warnings")
+    (warning,) = verdict.also
+    assert warning.code == code
+    assert text in warning.text
+    assert restart_risks(nodes) == judge_one_node(nodes) == []
+
+
+@pytest.mark.parametrize(
+    "statuses",
+    [
+        [{"auth_reads": True, "has_auth_token": True}] * 3,
+        [{"auth_reads": False, "has_auth_token": False}] * 3,
+        [{"auth_reads": True}, {}, {"auth_reads": None}],
+        [{"auth_reads": False}, {}, {}],
+        [{"watch_refused_seconds_ago": 300}, {}, {}],
+        [{}, {"expiring_tokens": 1}, {}],
+    ],
+)
+def test_equal_unknown_and_outdated_facts_give_no_warning(statuses):
+    assert judge(cluster(*statuses)).title == "Healthy"
+
+
+def test_only_ten_tokens_are_named():
+    (warning,) = judge(cluster({"expiring_tokens": 12}), {f"t{number}": "1d" for number in range(12)}).also
+    assert warning.text.endswith("and 't9' expires in 1d. Run 'cloudctl token list' for 2 more.")
+
+
+@pytest.mark.parametrize(
+    ("complaint", "code"),
+    [
+        ({"other_token_ids": ["n1", "n3"]}, "other_token"),
+        ({"failed_links": {"n1": "wrong_secret", "n3": "wrong_secret"}}, "wrong_secret"),
+    ],
+)
+def test_the_first_node_with_a_token_is_not_told_to_give_it_up(complaint, code):
+    tokenless = {"has_auth_token": False}
+    verdict = judge(cluster(tokenless, {"has_auth_token": True} | complaint, tokenless))
+    assert verdict.code == code
+    assert "There is no auth_token on n1, n3, so anybody may write there." in verdict.text
+    assert verdict.next_step.startswith("Give n1, n3 the auth_token")
+
+
+@pytest.mark.parametrize(
+    ("others", "step"), [({"has_auth_token": True}, "Give n2 the auth_token"), ({}, "Give all nodes the same")]
+)
+def test_a_node_is_told_to_take_the_token_of_the_others_only_if_they_have_one(others, step):
+    verdict = judge(cluster(others, {"has_auth_token": True, "other_token_ids": ["n1", "n3"]}, others))
+    assert verdict.next_step.startswith(step)
+
+
+def test_a_node_without_a_token_does_not_hide_an_older_node_whose_token_differs():
+    verdict = judge(cluster({"has_auth_token": True, "other_token_ids": ["n2", "n3"]}, {"has_auth_token": False}, {}))
+    assert verdict.text.startswith("There is no auth_token on n2, so")
+    assert verdict.text.endswith("n3 has no auth_token in common with n1.")
