@@ -7,9 +7,9 @@ A command is a plain function: ``invocation`` gives it the options and a client,
 Ctrl+C stop the calling script, too.
 
 ``command_table`` lists the commands by task, and imports only the one that runs.
-``options`` has the options that commands share, and ``moments`` parses the times that users type.
-``review`` previews the changes of ``apply`` and ``undo``, asks for confirmation, and writes them.
-``history_rules`` and ``slips`` warn before a change that cannot be undone, and ``undo_check`` after it.
+``options`` has the options that commands share, and ``points_in_time`` parses the times that users type.
+``checks/`` previews a change, asks for confirmation, and warns if the change cannot be undone.
+``console/`` reads what the user types, and ``editing/`` runs the user's editor.
 
 ``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes the files of ``import``,
 ``apply`` and ``export``.

@@ -36,7 +36,7 @@ _TIME = re.compile(
 _EXPECTED = "expected a revision (42), an age (10m, 1w), or a time (09:30, '2026-01-31 09:30', 2026-01-31T08:30:00Z)"
 
 
-class TypedMoment(NamedTuple):
+class TypedPointInTime(NamedTuple):
     """A *moment* is a point in the history: a revision, an age or a time. This class holds one that
     the user has typed.
     """
@@ -47,14 +47,14 @@ class TypedMoment(NamedTuple):
     """The full time to show to the user, if we had to fill in the date or the time zone."""
 
 
-def parse_moment(typed: str, now: datetime) -> TypedMoment:
+def parse_point_in_time(typed: str, now: datetime) -> TypedPointInTime:
     """Return the moment. Raises ValueError, whose message says what to type instead."""
     text = typed.strip()
     if text.isascii() and text.isdigit():
-        return TypedMoment(text)
+        return TypedPointInTime(text)
     age = text.removesuffix(" ago")
     if age[-1:].isalpha() and (seconds := parse_typed_seconds(age)) is not None:
-        return TypedMoment(age if parse_seconds(age) is not None else format_ttl(seconds))
+        return TypedPointInTime(age if parse_seconds(age) is not None else format_ttl(seconds))
     found = _TIME.fullmatch(text.upper())
     if found is None or not text:
         raise ValueError(f"{_EXPECTED}, not {typed!r}")
@@ -74,12 +74,12 @@ def time_text(moment: datetime) -> str:
 
 
 def is_future(text: str, now: datetime) -> bool:
-    """Return whether a ``TypedMoment.text`` is a time that has not come yet."""
+    """Return whether a ``TypedPointInTime.text`` is a time that has not come yet."""
     is_time = text.endswith("Z")
     return is_time and datetime.fromisoformat(text) > now
 
 
-def _time(found: re.Match[str], now: datetime) -> TypedMoment:
+def _time(found: re.Match[str], now: datetime) -> TypedPointInTime:
     zone = (found["zone"] or "").replace("UTC", "Z")
     try:
         clock = time.fromisoformat(f"{found['hour']:0>2}{found['rest']}{zone}") if found["hour"] else time()
@@ -88,14 +88,14 @@ def _time(found: re.Match[str], now: datetime) -> TypedMoment:
         raise ValueError(f"{found[0]!r} does not exist: {error}") from None
     moment = datetime.combine(day, clock)
     if zone and found["date"]:
-        return TypedMoment(time_text(moment))
+        return TypedPointInTime(time_text(moment))
     if not zone:
         moment = _in_local_zone(moment)
     understood = f"{moment:%Y-%m-%d %H:%M:%S} {moment.tzname()}"
     if moment > now:
         advice = "" if found["date"] else ". For an earlier day, give the date, too"
         raise ValueError(f"{understood} is in the future{advice}")
-    return TypedMoment(time_text(moment), understood)
+    return TypedPointInTime(time_text(moment), understood)
 
 
 def _in_local_zone(naive: datetime) -> datetime:

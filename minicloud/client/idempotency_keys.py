@@ -14,7 +14,7 @@ from __future__ import annotations
 import os
 
 
-class Series:
+class IdempotencyKeySeries:
     """Makes the Idempotency-Keys for one write after another. ``name`` is a random id."""
 
     def __init__(self, name: str) -> None:
@@ -37,9 +37,9 @@ class IdleSeries:
     """The pool of series that no call is using. Threads need no lock: each operation is atomic."""
 
     def __init__(self) -> None:
-        self._idle: list[Series] = []
+        self._idle: list[IdempotencyKeySeries] = []
 
-    def take(self) -> Series | None:
+    def take(self) -> IdempotencyKeySeries | None:
         """Take a series from the pool, or return None if the pool is empty.
 
         A forked child drops the series that it has inherited, because its parent still uses them.
@@ -52,7 +52,7 @@ class IdleSeries:
             if series.process == os.getpid():
                 return series
 
-    def give_back(self, series: Series) -> None:
+    def give_back(self, series: IdempotencyKeySeries) -> None:
         """Return a series to the pool, so that another call can use it."""
         self._idle.append(series)
 

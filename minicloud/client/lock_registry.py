@@ -15,10 +15,10 @@ class Holder(Protocol):
     """A lock or a lease that is held."""
 
     def notice_refusal(self, servers: Collection[str], claim: str, reason: str) -> None:
-        """See :meth:`Holders.report_refusal`."""
+        """See :meth:`LockRegistry.report_refusal`."""
 
 
-class Holders:
+class LockRegistry:
     """The locks and leases that are held. Threads need no mutex: each operation is atomic."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ from attrs import field, frozen
 
 from minicloud.client.dns import Resolver, resolve_in_thread
 from minicloud.client.idempotency_keys import IdleSeries
-from minicloud.client.lock_registry import Holders
+from minicloud.client.lock_registry import LockRegistry
 from minicloud.common.system.clock import monotonic
 
 ID_BYTES = 16
@@ -36,10 +36,10 @@ class Runtime:
     """
     resolver: Resolver = resolve_in_thread
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
-    """The pool of unused Idempotency-Key sequences; see the module ``series``. All clients of this
+    """The pool of unused Idempotency-Key sequences; see the module ``idempotency_keys``. All clients of this
     runtime share it, so that a short-lived client does not have to start a new sequence.
     """
-    holders: Holders = field(factory=Holders, init=False)
+    lock_registry: LockRegistry = field(factory=LockRegistry, init=False)
     """The locks and leases that the clients of this runtime hold."""
 
     def new_id(self) -> str:

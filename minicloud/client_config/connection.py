@@ -16,7 +16,7 @@ Two rules keep a token from being sent to the wrong place:
   scheme means HTTPS.
 - When ``cloudctl`` starts a program, it can hand its connection to that program in the environment
   variables above. If the program selects a different client folder, the variables that ``cloudctl``
-  has set are ignored. The module ``handover`` says which variables those are.
+  has set are ignored. The module ``inherited`` says which variables those are.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from minicloud.client_config.client_folder import (
     CredentialFile,
     read_client_folder,
 )
-from minicloud.client_config.inherited import Handover
+from minicloud.client_config.inherited import InheritedConnection
 from minicloud.client_config.token_file import read_token_file
 from minicloud.common.addresses import DEFAULT_SERVER
 from minicloud.common.limits import is_token
@@ -121,8 +121,8 @@ def choose(
     """Choose the connection from the environment and the given options. Raises ValueError."""
     variables = variables_that_count(environ, folder_name)
     path = folder_name or variables.get(CLIENT_VARIABLE)
-    handover = Handover.read(environ)
-    passed_file = handover.token_file(variables.get(TOKEN_VARIABLE, ""))
+    inherited = InheritedConnection.read(environ)
+    passed_file = inherited.token_file(variables.get(TOKEN_VARIABLE, ""))
     # If a parent cloudctl has handed us the token, tolerate an invalid token file in the folder.
     # The operator may be rewriting that file right now, and we already have a token to work with.
     needs_valid_token = passed_file is None or bool(folder_name)
@@ -136,8 +136,8 @@ def choose(
     elif SERVER_VARIABLE in variables and not explicit_folder.servers:
         servers = variables[SERVER_VARIABLE]
         servers_source = SERVER_VARIABLE
-        follows_folder = bool(path) and handover.has_folder(folder.path) and handover.has_folder_servers(servers)
-        known_credentials = handover.known_credentials()
+        follows_folder = bool(path) and inherited.has_folder(folder.path) and inherited.has_folder_servers(servers)
+        known_credentials = inherited.known_credentials()
     else:
         servers = folder.servers or DEFAULT_SERVER
         servers_source = folder.path
@@ -162,7 +162,7 @@ def choose(
     uses_https = any(map(is_https, _split(folder.servers)))
     # Decide by the token's value, not by its source, because a script may have copied the folder's
     # token into AUTH_TOKEN.
-    if token and ((uses_https and token == folder.token) or handover.has_https_token(token)):
+    if token and ((uses_https and token == folder.token) or inherited.has_https_token(token)):
         token = HttpsToken(token)
     return ChosenCluster(
         servers=addresses_in(servers, folder.servers),
@@ -211,11 +211,11 @@ def variables_that_count(environ: Mapping[str, str], folder_name: str | None = N
     different client folder.
     """
     variables = {name: environ[name] for name in VARIABLES if environ.get(name, "").strip()}
-    handover = Handover.read(environ)
+    inherited = InheritedConnection.read(environ)
     path = folder_name or variables.get(CLIENT_VARIABLE)
-    if not path or handover.has_folder(path):
+    if not path or inherited.has_folder(path):
         return variables
-    return {name: text for name, text in variables.items() if not handover.has_variable(name, text)}
+    return {name: text for name, text in variables.items() if not inherited.has_variable(name, text)}
 
 
 def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> dict[str, str]:
@@ -227,32 +227,34 @@ def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> di
     }
     passed = {name: text for name, text in values.items() if text}
     set_by_user = _variables_set_by_user(environ)
-    handover = _handover_of(connection)
+    inherited = _to_inherit(connection)
     for name, text in passed.items():
         if set_by_user.get(name) != text:
-            handover.add_variable(name, text)
+            inherited.add_variable(name, text)
     # Keep empty variables. They select nothing, and a script under ``set -u`` would fail if they
     # were unset.
     others = {name: text for name, text in environ.items() if name not in VARIABLES or not text}
-    return others | passed | handover.as_variable()
+    return others | passed | inherited.as_variable()
 
 
-def _handover_of(connection: ChosenCluster) -> Handover:
-    handover = Handover()
-    handover.add_folder(connection.folder.path)
+def _to_inherit(connection: ChosenCluster) -> InheritedConnection:
+    inherited = InheritedConnection()
+    inherited.add_folder(connection.folder.path)
     if isinstance(connection.token, HttpsToken):
-        handover.add_https_token(connection.token)
+        inherited.add_https_token(connection.token)
     if connection.token_file is not None and connection.sendable_token:
-        handover.add_token_file(connection.token, connection.token_file)
+        inherited.add_token_file(connection.token, connection.token_file)
     if connection.follows_folder:
-        handover.add_folder_servers(",".join(connection.servers))
-        handover.add_known_credentials(connection.known_credentials)
-    return handover
+        inherited.add_folder_servers(",".join(connection.servers))
+        inherited.add_known_credentials(connection.known_credentials)
+    return inherited
 
 
 def _variables_set_by_user(environ: Mapping[str, str]) -> dict[str, str]:
-    handover = Handover.read(environ)
-    return {name: text for name, text in environ.items() if name in VARIABLES and not handover.has_variable(name, text)}
+    inherited = InheritedConnection.read(environ)
+    return {
+        name: text for name, text in environ.items() if name in VARIABLES and not inherited.has_variable(name, text)
+    }
 
 
 def is_https(server: str) -> bool:

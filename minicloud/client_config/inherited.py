@@ -16,32 +16,32 @@ from attrs import asdict, define, field
 
 from minicloud.client_config.client_folder import CredentialFile
 
-HANDOVER_VARIABLE = "CLOUDCTL_PASSED"
+INHERITED_VARIABLE = "CLOUDCTL_PASSED"
 
 _CHECKSUM_DIGITS = 8
 """The length of a checksum: enough to notice a change, but too short to reveal a token."""
 
 
 @define
-class Handover:
-    """The content of HANDOVER_VARIABLE. It holds checksums in place of tokens and other values."""
+class InheritedConnection:
+    """The content of INHERITED_VARIABLE. It holds checksums in place of tokens and other values."""
 
     _fields: dict[str, object] = field(factory=dict)
 
     @classmethod
-    def read(cls, environ: Mapping[str, str]) -> Handover:
+    def read(cls, environ: Mapping[str, str]) -> InheritedConnection:
         """Return the parent's record, which is empty if there is none. Raises ValueError."""
         try:
-            fields = json.loads(environ.get(HANDOVER_VARIABLE) or "{}")
+            fields = json.loads(environ.get(INHERITED_VARIABLE) or "{}")
         except (ValueError, RecursionError):
             fields = None
         if not isinstance(fields, dict):  # Ignoring a damaged record could lead to the wrong cluster.
-            raise ValueError(f"the environment variable {HANDOVER_VARIABLE} is not as cloudctl has set it; unset it")
+            raise ValueError(f"the environment variable {INHERITED_VARIABLE} is not as cloudctl has set it; unset it")
         return cls(fields)
 
     def as_variable(self) -> dict[str, str]:
         """Return the variable to add to the program's environment."""
-        return {HANDOVER_VARIABLE: json.dumps(self._fields)}
+        return {INHERITED_VARIABLE: json.dumps(self._fields)}
 
     def add_variable(self, name: str, value: str) -> None:
         """Record that cloudctl has set a variable."""

@@ -1,13 +1,13 @@
 """Keeps a node in the right cluster, and keeps restored or cloned data folders out of the cluster.
 
 - ``cluster_choice`` decides which cluster a node belongs to.
-- ``choosing`` asks the members until a starting node can decide.
-- ``participation`` and ``joining`` carry out that decision.
+- ``discovery`` asks the members until a starting node can decide.
+- ``lifecycle`` and ``joining`` carry out that decision.
 - ``member_client`` sends their requests to the other members.
 - ``rebuilding`` replaces a damaged or copied data folder.
-- ``first_content`` fills a new cluster with the keys of a backup.
-- ``meetings`` and ``foreign_clusters`` track the other clusters in a split brain.
-- ``presence`` detects that a data folder is an old copy or a clone.
+- ``bootstrap_from`` fills a new cluster with the keys of a backup.
+- ``foreign_contacts`` and ``foreign_clusters`` track the other clusters in a split brain.
+- ``clone_detection`` detects that a data folder is an old copy or a clone.
 - ``only_voter`` detects a copy from the time when this node was the only voter.
 - ``witnesses`` confirms the members that joined while this node was away.
 

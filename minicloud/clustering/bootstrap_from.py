@@ -35,7 +35,7 @@ FIRST_TERM = 1
 
 
 @define
-class FirstContent:
+class BootstrapBackup:
     """The keys of a backup, as the first content of a new cluster.
 
     The backup is read twice, by ``check`` and by ``write``. Both work in small steps, so that they

@@ -62,8 +62,8 @@ class Exclusion(Struct):
     """
 
 
-class NodePresence:
-    """Detects copied data folders and duplicate processes during handshakes (implements Presence).
+class NodeCloneDetector:
+    """Detects copied data folders and duplicate processes during handshakes (implements CloneDetector).
 
     ``process_id`` must be different at each start of a node.
     """
@@ -146,13 +146,13 @@ class NodePresence:
         return self._node.raft.current_term, self._node.raft.log.last_index
 
     def introduce(self, node_id: str, instance_id: str) -> Introduction:
-        """See Presence."""
+        """See CloneDetector."""
         is_known = bool(instance_id) and self._node.instance_of(node_id) == instance_id
         acknowledged = self._node.raft.acknowledged_by(node_id) if is_known else Acknowledged()
         return Introduction(self._process_id, self._addresses, acknowledged)
 
     def check(self, remote: RemotePeer) -> str:
-        """See Presence.
+        """See CloneDetector.
 
         The peer reports the last entry that this node has acknowledged to it. We stored that entry
         before we acknowledged it, so an intact data folder always contains it. If the entry is
@@ -180,14 +180,14 @@ class NodePresence:
         return self._node.unusable_folder_reason.removesuffix(self._advice).removesuffix(DUPLICATE_ADVICE)
 
     def refused_as_copy(self, node_id: str) -> None:
-        """See Presence."""
+        """See CloneDetector."""
         self.exclude(
             f"This data folder is a copy: {node_id} has a link with another process that uses the same one.",
             is_duplicate=True,
         )
 
     def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
-        """See Presence.
+        """See CloneDetector.
 
         The peer says that the cluster lists our node id with a different data folder. A node that
         has just replaced its folder gets the same rejection from peers that have not yet learned of

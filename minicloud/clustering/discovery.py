@@ -21,7 +21,7 @@ expected node has started.
 """
 
 
-class Chooser:
+class ClusterDiscovery:
     """Runs the step ``choose`` of :mod:`minicloud.clustering.lifecycle`.
 
     The other starting nodes read ``is_founding`` and ``bootstrap_expect`` in this node's status.

@@ -1,8 +1,8 @@
 """Tracks the foreign clusters that this node has met recently.
 
-A *meeting* is any contact with a node of a foreign cluster: that node answers our status request,
+We have *contact* with a foreign cluster if one of its nodes answers our status request,
 or connects to our Raft port. Unlike the decisions in :mod:`minicloud.clustering.foreign_clusters`,
-meetings are kept only in memory, and are soon forgotten.
+contacts are kept only in memory, and are soon forgotten.
 """
 
 from __future__ import annotations
@@ -26,41 +26,41 @@ cluster runs, it connects to us every two seconds.
 
 
 @frozen
-class _Meeting:
+class _Contact:
     """Our contact with one foreign cluster."""
 
     report: MemberReport
     first_s: float
-    """When we first met the cluster. While the cluster is suspended, each meeting resets this
+    """When we first met the cluster. While the cluster is suspended, each contact resets this
     time.
     """
     last_s: float
     """When we last met the cluster."""
 
 
-class Meetings:
-    """The recent meetings, by the id of the foreign cluster."""
+class ForeignContacts:
+    """The recent contacts, by the id of the foreign cluster."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
-        self._meetings: dict[str, _Meeting] = {}
+        self._contacts: dict[str, _Contact] = {}
         self.warnings: dict[str, str] = {}
         """A warning for the operator about each foreign cluster that ours does not give way to."""
 
     @property
     def foreign_reports(self) -> list[MemberReport]:
         """The newest report of each foreign cluster."""
-        return [meeting.report for meeting in self._meetings.values()]
+        return [contact.report for contact in self._contacts.values()]
 
     @property
     def overdue(self) -> frozenset[str]:
         """Ids of the foreign clusters that have had enough time to find ours and to give way."""
         return frozenset(
-            cluster_id for cluster_id, each in self._meetings.items() if each.last_s - each.first_s >= PATIENCE_S
+            cluster_id for cluster_id, each in self._contacts.items() if each.last_s - each.first_s >= PATIENCE_S
         )
 
     def record_foreign(self, own: OwnState, reports: Sequence[MemberReport]) -> None:
-        """Record a meeting with each foreign cluster in these reports."""
+        """Record a contact with each foreign cluster in these reports."""
         now_s = self._now()
         if own.cluster_id:
             for cluster_id, report in foreign_clusters_in(own, reports).items():
@@ -70,30 +70,30 @@ class Meetings:
     def forget_stale_and_dismissed(self, own: OwnState) -> None:
         """Forget the clusters that we have not met for FORGET_S, and those that an operator has told us to ignore."""
         now_s = self._now()
-        self._meetings = {
-            cluster_id: meeting
-            for cluster_id, meeting in self._meetings.items()
-            if now_s - meeting.last_s < FORGET_S and cluster_id not in own.dismissed
+        self._contacts = {
+            cluster_id: contact
+            for cluster_id, contact in self._contacts.items()
+            if now_s - contact.last_s < FORGET_S and cluster_id not in own.dismissed
         }
 
     def _meet(self, cluster_id: str, report: MemberReport, now_s: float) -> None:
-        earlier = self._meetings.get(cluster_id)
+        earlier = self._contacts.get(cluster_id)
         if earlier is not None and earlier.report.is_in_join_url and not report.is_in_join_url:
             # Keep the earlier report: an HTTP response tells us more than a handshake.
             return
         first_s = now_s if earlier is None or earlier.report.is_suspended else earlier.first_s
-        self._meetings[cluster_id] = _Meeting(report, first_s, now_s)
+        self._contacts[cluster_id] = _Contact(report, first_s, now_s)
 
     def update_warnings(self, own: OwnState) -> list[str]:
         """Update ``warnings``. Return the warnings about clusters that had no warning before."""
         earlier = self.warnings
         self.warnings = {
-            cluster_id: warning_message(own, meeting.report)
-            for cluster_id, meeting in self._meetings.items()
+            cluster_id: warning_message(own, contact.report)
+            for cluster_id, contact in self._contacts.items()
             if cluster_id not in own.suspended_for
         }
         return [self.warnings[cluster_id] for cluster_id in sorted(self.warnings.keys() - earlier.keys())]
 
     def clear(self) -> None:
-        """Forget all meetings."""
-        self._meetings = {}
+        """Forget all contacts."""
+        self._contacts = {}

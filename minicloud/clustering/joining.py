@@ -19,7 +19,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from minicloud.client.servers import origin_of
-from minicloud.clustering.clone_detection import NodePresence
+from minicloud.clustering.clone_detection import NodeCloneDetector
 from minicloud.clustering.member_client import IdInUse, JoinResult, MemberClient
 from minicloud.config import Settings
 from minicloud.node.conditions import NodeCondition
@@ -108,13 +108,13 @@ class JoinRecord(Struct, frozen=True):
 class Joining:
     """Makes this node a member that is listed with its current addresses."""
 
-    def __init__(self, storage: Storage, node: Node, presence: NodePresence, context: JoinContext) -> None:
+    def __init__(self, storage: Storage, node: Node, clone_detector: NodeCloneDetector, context: JoinContext) -> None:
         """Raises StorageError."""
         settings = context.settings
         self._settings = settings
         self._storage = storage
         self._node = node
-        self._presence = presence
+        self._clone_detector = clone_detector
         self._context = context
         self._addresses = str(settings.raft_addr), str(settings.advertise_addr)
         self._saved_record = storage.read_record(_RECORD, JoinRecord)
@@ -125,7 +125,7 @@ class Joining:
         # as that of a proxy. Keep that address unless the node has moved.
         is_only_voter = node.status().configuration.voters == (settings.node_id,)
         if settings.join_url or self._has_moved or is_only_voter:
-            presence.announce(self._addresses)  # asks the leader to list these addresses
+            clone_detector.announce(self._addresses)  # asks the leader to list these addresses
 
     @property
     def _can_ask(self) -> bool:
@@ -148,12 +148,12 @@ class Joining:
         record = self._saved_record
         if not status.cluster_id:
             return JoinStage.JOINING if self._can_ask else JoinStage.ADDED
-        if self._presence.has_been_member:
+        if self._clone_detector.has_been_member:
             return JoinStage.MEMBER
         if record is not None and record.cluster_id in ("", status.cluster_id):
             return record.stage
         # There is no record for this cluster, so only the log can tell whether the node was added.
-        was_ever_listed = self._presence.may_be_member or status.state == "Removed"
+        was_ever_listed = self._clone_detector.may_be_member or status.state == "Removed"
         return JoinStage.MEMBER if was_ever_listed else JoinStage.JOINING
 
     def _infer_has_moved(self) -> bool:
@@ -212,7 +212,7 @@ class Joining:
         pauses = self._context.pauses()
         has_asked = False
         while self._node.is_running and not self._node.conditions.problem(NodeCondition.TWO_CLUSTERS):
-            if self._stage is not JoinStage.MEMBER and self._presence.has_been_member:
+            if self._stage is not JoinStage.MEMBER and self._clone_detector.has_been_member:
                 self._enter_stage(JoinStage.MEMBER)
             if self._stage is JoinStage.MEMBER and self._is_settled(must_be_committed=has_asked):
                 return
@@ -238,7 +238,7 @@ class Joining:
         try:
             result = await self._context.members.request_join(request, may_drop_limit=hears_leader)
         except IdInUse:  # the response says that another process runs with our node id
-            if self._presence.may_be_member:
+            if self._clone_detector.may_be_member:
                 # The cluster has already replaced the other process with this node. The rejection
                 # comes from the other process, which still believes that it is the leader.
                 return False

@@ -87,8 +87,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.clustering.bootstrap_from import FIRST_TERM, FirstContent
-from minicloud.clustering.clone_detection import NodePresence
+from minicloud.clustering.bootstrap_from import FIRST_TERM, BootstrapBackup
+from minicloud.clustering.clone_detection import NodeCloneDetector
 from minicloud.clustering.cluster_choice import (
     Action,
     Decision,
@@ -98,9 +98,9 @@ from minicloud.clustering.cluster_choice import (
     is_search_over,
     suspension_message,
 )
-from minicloud.clustering.discovery import Chooser
+from minicloud.clustering.discovery import ClusterDiscovery
 from minicloud.clustering.foreign_clusters import ForeignClusters
-from minicloud.clustering.foreign_contacts import Meetings
+from minicloud.clustering.foreign_contacts import ForeignContacts
 from minicloud.clustering.joining import MAX_SETTLING_DELAY_S, JoinContext, Joining, join_request
 from minicloud.clustering.member_client import IdInUse
 from minicloud.clustering.only_voter import OnlyVoterCheck, old_copy_message
@@ -134,7 +134,7 @@ _SUSPENSIONS = (NodeCondition.TWO_CLUSTERS, NodeCondition.WAITING, NodeCondition
 _log = Logger(namespace="minicloud.identity.participation")  # Users' log filters know this name.
 
 
-class Participation:
+class ClusterLifecycle:
     """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and IdentityHooks).
 
     ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a StorageError if the disk fails.
@@ -167,10 +167,10 @@ class Participation:
             election_timeout_s=max(context.settings.election_timeout_ms) / 1000,
             on_changed=self._pause_changed,
         )
-        self.presence = NodePresence(
+        self.clone_detector = NodeCloneDetector(
             process_id, node, storage, self.foreign_clusters, self._only_voter, on_excluded=self._join_replace_or_remind
         )
-        self._joining = Joining(storage, node, self.presence, context)
+        self._joining = Joining(storage, node, self.clone_detector, context)
         self._witnesses = Witnesses(node, context, self._other_member_urls)
         self._on_failed = on_failed
         self._tasks = NamedTasks(self._task_failed)
@@ -182,8 +182,8 @@ class Participation:
         """
         self._is_loading_backup = False
         """Whether the backup of ``bootstrap_from`` is being written to the data folder."""
-        self.meetings = Meetings(self._reactor.seconds)
-        self._chooser = Chooser(context, self._own_state, on_waiting=self._on_choice_pending)
+        self.contacts = ForeignContacts(self._reactor.seconds)
+        self._discovery = ClusterDiscovery(context, self._own_state, on_waiting=self._on_choice_pending)
         self._links: PeerLinks
         """The connections to the peers. ``start`` sets this attribute."""
         self._is_raft_port_open = False
@@ -200,7 +200,7 @@ class Participation:
             lambda: node.raft.log.configuration_index,
             cluster_format=lambda: node.cluster_format,
             max_store_bytes=max_store_bytes,
-            presence=self.presence,
+            clone_detector=self.clone_detector,
             claim=lambda: Claim(http_addr, node.status().has_quorum, node.has_stored),
             decisions=self.foreign_clusters.decisions,
             is_witnessed=self._witnesses.confirms,
@@ -210,15 +210,15 @@ class Participation:
 
     def describe(self, status: NodeStatus) -> None:
         """Add to ``status`` any plan to found a cluster, and any split brain."""
-        status.is_founding = self._chooser.is_founding
-        status.bootstrap_expect = self._chooser.bootstrap_expect
+        status.is_founding = self._discovery.is_founding
+        status.bootstrap_expect = self._discovery.bootstrap_expect
         status.suspended_for = tuple(self.foreign_clusters.known.suspended_for)
-        status.other_clusters = self.meetings.warnings
+        status.other_clusters = self.contacts.warnings
 
     def start(self, links: PeerLinks) -> None:
         """Find out which cluster this node belongs to, and take part in it over ``links``."""
         self._links = links
-        if self.presence.is_duplicate:
+        if self.clone_detector.is_duplicate:
             self._ensure_taking_part()  # a duplicate is suspended, so it rejects peers and writes
             self._join_replace_or_remind()
         else:
@@ -238,8 +238,8 @@ class Participation:
 
     def _task_failed(self, failure: Failure) -> None:
         if isinstance(failure.value, IdInUse):
-            # ``presence`` then calls ``_join_replace_or_remind``.
-            self.presence.exclude(str(failure.value), is_duplicate=True)
+            # ``clone_detector`` then calls ``_join_replace_or_remind``.
+            self.clone_detector.exclude(str(failure.value), is_duplicate=True)
         elif isinstance(failure.value, StartError | StorageError):
             self._fail(failure.value)
         else:
@@ -293,7 +293,7 @@ class Participation:
             self._storage.leave_cluster()
             self._reload()
 
-    async def _check_backup(self) -> FirstContent | None:
+    async def _check_backup(self) -> BootstrapBackup | None:
         """Return the verified backup of ``bootstrap_from``; None if there is nothing to load."""
         path = self._settings.bootstrap_from
         if path is None or not self._is_new:
@@ -301,15 +301,15 @@ class Participation:
         # The backup's snapshot contains the cluster id, so we pick the id before we found the
         # cluster. The node already has one if it crashed between founding and loading.
         cluster_id = self._node.cluster_id or self._context.new_id()
-        backup = FirstContent(path, cluster_id, founding_configuration(self._settings, self._storage))
+        backup = BootstrapBackup(path, cluster_id, founding_configuration(self._settings, self._storage))
         await backup.check(self._reactor)
         return backup
 
-    async def _choose_and_act(self, backup: FirstContent | None) -> list[MemberReport]:
+    async def _choose_and_act(self, backup: BootstrapBackup | None) -> list[MemberReport]:
         """Choose a cluster, and found it or give way to it. Return the members' last responses."""
-        decision, reports = await self._chooser.choose(has_cluster=bool(self._node.cluster_id))
+        decision, reports = await self._discovery.choose(has_cluster=bool(self._node.cluster_id))
         self._end_waiting()
-        self.meetings.record_foreign(self._own_state(), reports)
+        self.contacts.record_foreign(self._own_state(), reports)
         if decision.action is Action.REJECT:
             raise StartError(decision.reason)
         if decision.action is Action.CREATE:
@@ -382,7 +382,7 @@ class Participation:
         has_founded = founder is not None and founder.instance_id == status.instance_id
         return not status.cluster_id or (has_founded and status.last_log_index == 1)
 
-    async def _load_backup_if_just_founded(self, backup: FirstContent, reports: Sequence[MemberReport]) -> None:
+    async def _load_backup_if_just_founded(self, backup: BootstrapBackup, reports: Sequence[MemberReport]) -> None:
         """Load a backup into the newly founded cluster. After a crash, this is retried at the next start."""
         has_just_founded = self._node.cluster_id == backup.cluster_id and self._is_new
         if not has_just_founded:
@@ -402,7 +402,7 @@ class Participation:
         the conditions that follow from records on disk.
         """
         self._node.load()
-        self.presence.load()
+        self.clone_detector.load()
         self._suspend_or_resume_as_stored()
 
     def _accept_peers(self) -> None:
@@ -451,11 +451,11 @@ class Participation:
 
     def _join_replace_or_remind(self) -> None:
         """Begin the task that suits the data folder: ``join``, ``replace`` for a copy, or ``remind`` for a duplicate."""
-        if not self.presence.is_excluded:
+        if not self.clone_detector.is_excluded:
             self._begin_task("join", self._joining.run)
             return
         self._tasks.cancel("join")
-        if self.presence.is_duplicate:
+        if self.clone_detector.is_duplicate:
             self._tasks.cancel("replace")
             self._begin_task("remind", self._remind)
         elif self._settings.join_url:
@@ -499,8 +499,8 @@ class Participation:
         """Keep asking the members, while a foreign cluster is known or this founder searches."""
         foreign_clusters = self.foreign_clusters
         pauses = self._context.pauses(MAX_SETTLING_DELAY_S)
-        meetings = self.meetings
-        while meetings.foreign_reports or foreign_clusters.known.is_searching or foreign_clusters.known.suspended_for:
+        contacts = self.contacts
+        while contacts.foreign_reports or foreign_clusters.known.is_searching or foreign_clusters.known.suspended_for:
             await next(pauses)
             await self._poll_members()
 
@@ -555,29 +555,29 @@ class Participation:
     def dismiss(self, cluster_id: str) -> None:
         """Ignore a foreign cluster from now on, as an operator has asked."""
         try:
-            self.foreign_clusters.dismiss(cluster_id, self.meetings.warnings)
+            self.foreign_clusters.dismiss(cluster_id, self.contacts.warnings)
         except StorageError as error:
             self._node.disk_failed(error)
             raise NodeStopping from None
 
     def _consider(self, reports: Sequence[MemberReport]) -> None:
         """Give way to a foreign cluster if these reports require it, and update the warnings."""
-        self.meetings.record_foreign(self._own_state(), reports)
+        self.contacts.record_foreign(self._own_state(), reports)
         if self.foreign_clusters.known.suspended_for:
             # The decision to leave needs the reports of our members and of the foreign cluster
             # together. We never ask a foreign cluster that is not in join_url, so add what it said
             # when it last dialled us.
-            reports = [*reports, *self.meetings.foreign_reports]
+            reports = [*reports, *self.contacts.foreign_reports]
         self._give_way_if_decided(decide_member(self._own_state(), reports))
         self._update_warnings()
 
     def _update_warnings(self) -> None:
-        for warning in self.meetings.update_warnings(self._own_state()):
+        for warning in self.contacts.update_warnings(self._own_state()):
             _log.warn("{warning}", warning=warning)
 
     def _decisions_changed(self) -> None:
         """React to a new suspension or dismissal, and pass it on to the other members."""
-        self.meetings.forget_stale_and_dismissed(self._own_state())
+        self.contacts.forget_stale_and_dismissed(self._own_state())
         self._update_warnings()
         self._suspend_or_resume_as_stored()
         self._node.refresh_links()
@@ -609,7 +609,7 @@ class Participation:
             suspended_for=frozenset(known.suspended_for),
             dismissed=frozenset(known.dismissed),
             is_searching=known.is_searching,
-            overdue=self.meetings.overdue,
+            overdue=self.contacts.overdue,
         )
 
     def _other_member_urls(self) -> list[str]:
@@ -646,7 +646,7 @@ class Participation:
             self._links.abort_all()
         self._storage.leave_cluster()
         self._may_found = False
-        self.meetings.clear()
+        self.contacts.clear()
         self._reload()
         if foreign_cluster.server:
             self._member_client.prefer(foreign_cluster.server)

@@ -16,7 +16,7 @@ from minicloud.client.servers import member_server, origin_of
 from minicloud.clustering.cluster_choice import MemberReport
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
 from minicloud.common.status import ClusterStatusDocument, RaftConfigDocument
-from minicloud.http.outgoing.fetch import MAX_DOCUMENT_BYTES, WrongResponse, ask
+from minicloud.http.outgoing.fetch import MAX_DOCUMENT_BYTES, WrongResponse, fetch_document
 from minicloud.http.outgoing.sender import ClientResponse, NoResponse, RequestFailed, Sender, found_no_server
 from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.log import RaftLog
@@ -131,7 +131,9 @@ class MemberClient:
         )
 
     async def _status_of(self, base: str) -> ClusterStatusDocument:
-        return await ask(self._sender, f"{base}/cluster/status", ClusterStatusDocument, STATUS_TIMEOUT_S, "", _HEADERS)
+        return await fetch_document(
+            self._sender, f"{base}/cluster/status", ClusterStatusDocument, STATUS_TIMEOUT_S, "", _HEADERS
+        )
 
     async def configurations(self, reports: Iterable[MemberReport]) -> list[ReportedConfiguration]:
         """Ask the servers of these reports for their members. Leave out those that do not respond."""
@@ -141,7 +143,7 @@ class MemberClient:
     async def _configuration_of(self, report: MemberReport) -> ReportedConfiguration | None:
         url = f"{report.server}/raft/config"
         try:
-            document = await ask(self._sender, url, RaftConfigDocument, STATUS_TIMEOUT_S, "", _HEADERS)
+            document = await fetch_document(self._sender, url, RaftConfigDocument, STATUS_TIMEOUT_S, "", _HEADERS)
         except RequestFailed:
             return None
         node_ids = frozenset(server.node_id for server in document.servers)

@@ -16,7 +16,7 @@ Read the server in this order:
 - ``slots``: limits the number of long-running requests.
 - ``counts``: counts finished requests for the metrics.
 - ``meter``: measures what each request costs, while somebody asks.
-- ``sockets``: polls the clients' sockets.
+- ``poller``: polls the clients' sockets.
 - ``tracebacks``: frees the memory of a failed request at once.
 - ``limits``: every limit, with its reason.
 

@@ -24,17 +24,17 @@ select: Any = _select  # typed Any, because the type checker finds no select.epo
 
 
 def listen(reactor: Any, port: int, factory: IProtocolFactory, backlog: int, interface: str) -> IListeningPort:
-    """Listen like ``reactor.listenTCP``. On Linux, use ``Sockets`` for speed. Raises CannotListenError."""
+    """Listen like ``reactor.listenTCP``. On Linux, use ``SocketPoller`` for speed. Raises CannotListenError."""
     if sys.platform != "linux":
         listening: IListeningPort = reactor.listenTCP(port, factory, backlog, interface)
         return listening
-    own = Port(port, factory, backlog, interface, Sockets(reactor))
+    own = Port(port, factory, backlog, interface, SocketPoller(reactor))
     own.startListening()
     return own
 
 
 @implementer(IReadDescriptor)
-class Sockets:
+class SocketPoller:
     """Acts as the reactor for a listening port and its connections."""
 
     def __init__(self, reactor: Any) -> None:

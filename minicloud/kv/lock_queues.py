@@ -35,7 +35,7 @@ class Waiter(Struct, frozen=True, gc=False, tag="waiter", omit_defaults=True, fo
     """See ``Acquire.owner``."""
 
 
-class Queues:
+class LockQueues:
     """The waiters of each lock that has any."""
 
     def __init__(self) -> None:

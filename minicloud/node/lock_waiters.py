@@ -67,7 +67,7 @@ that the client can reach the new leader before GRACE_S is over and its ticket i
 
 @define(eq=False)
 class _Acquisition:
-    """A call of :meth:`Waiters.acquire`."""
+    """A call of :meth:`LockWaiters.acquire`."""
 
     command: Acquire
     timeout_s: float
@@ -94,7 +94,7 @@ class _Contenders:
     requests: dict[str, list[_Acquisition]] = field(factory=dict)
 
 
-class Waiters:
+class LockWaiters:
     """The leader's waiting requests for all locks."""
 
     def __init__(

@@ -10,7 +10,7 @@ from twisted.logger import Logger
 
 from minicloud.common.addresses import Address
 from minicloud.common.limits import CONNECT_TIMEOUT_S
-from minicloud.http.outgoing.fetch import WrongNode, ask
+from minicloud.http.outgoing.fetch import WrongNode, fetch_document
 from minicloud.http.outgoing.sender import NotSent, RequestFailed, Sender
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.node import Node
@@ -37,7 +37,7 @@ a member becomes leader while DNS is down.
 _log = Logger(namespace="minicloud.service.leader_reach")  # Users' log filters know this name.
 
 
-class LeaderReach:
+class LeaderProbe:
     """Sets the node's condition LEADER_UNREACHABLE while the leader cannot be reached, and clears
     it afterwards.
 
@@ -86,7 +86,7 @@ class LeaderReach:
         """Return why writes cannot reach the leader; empty if they can."""
         url = f"{self._scheme}://{leader.http_addr}/livez"
         try:
-            await ask(self._sender, url, bytes, 2 * CONNECT_TIMEOUT_S, leader.node_id)
+            await fetch_document(self._sender, url, bytes, 2 * CONNECT_TIMEOUT_S, leader.node_id)
         except (NotSent, WrongNode) as error:
             return str(error)
         except RequestFailed:

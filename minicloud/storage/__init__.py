@@ -2,6 +2,7 @@
 
 :class:`~minicloud.storage.storage.Storage` is the interface of this package. It reaches the disk only through
 :class:`~minicloud.storage.fs.files.Files`, so that tests can simulate a disk that fails or loses power.
+``wal`` has the write-ahead log, and ``fs`` has the access to files.
 
 The data folder::
 

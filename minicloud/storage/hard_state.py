@@ -7,7 +7,7 @@ import json
 from minicloud.raft.entries import HardState
 from minicloud.storage.errors import Damaged
 from minicloud.storage.frames import only_payload, with_one_frame
-from minicloud.storage.fs.atomic_files import replace_whole
+from minicloud.storage.fs.atomic_files import replace_atomically
 from minicloud.storage.fs.files import Files, read_all
 
 HARD_STATE_FILE = "hard_state"
@@ -42,5 +42,5 @@ def read_hard_state(files: Files) -> HardState:
 
 
 def write_hard_state(files: Files, hard_state: HardState, *, insist: bool = True) -> None:
-    """Write the term and the vote to disk atomically. See ``replace_whole``."""
-    replace_whole(files, HARD_STATE_FILE, encode_hard_state(hard_state), insist=insist)
+    """Write the term and the vote to disk atomically. See ``replace_atomically``."""
+    replace_atomically(files, HARD_STATE_FILE, encode_hard_state(hard_state), insist=insist)

@@ -16,7 +16,7 @@ from msgspec import Raw, Struct
 
 from minicloud.storage.errors import Damaged
 from minicloud.storage.frames import only_payload, with_one_frame
-from minicloud.storage.fs.atomic_files import replace_whole
+from minicloud.storage.fs.atomic_files import replace_atomically
 from minicloud.storage.fs.files import Files, read_all
 
 RECORD_SUFFIX = ".record"
@@ -52,9 +52,9 @@ def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -
 
 
 def write_record(files: Files, name: str, instance_id: str, record: Struct, *, insist: bool = True) -> None:
-    """Write a record to disk atomically. See ``replace_whole``."""
+    """Write a record to disk atomically. See ``replace_atomically``."""
     payload = msgspec.json.encode(_OwnedRecord(instance_id, Raw(msgspec.json.encode(record))))
-    replace_whole(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload), insist=insist)
+    replace_atomically(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload), insist=insist)
 
 
 def record_paths(files: Files) -> list[str]:

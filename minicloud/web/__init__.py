@@ -2,13 +2,11 @@
 
 The package ``routes`` contains the routes, one module for each subject. The module ``routing``
 registers them with Klein. ``site`` checks each request, and then lets Klein run the route's
-function. ``access`` checks tokens and hosts, ``options`` parses query strings, and ``problems``
-turns errors of the node and the store into HTTP errors. ``openapi`` describes all routes, with the
-help of ``field_docs``.
+function. ``middleware`` checks tokens, hosts and headers, ``options`` parses query strings, and ``problems``
+turns errors of the node and the store into HTTP errors.
 
-The routes reach the store through ``reading`` and ``proposing``. They use ``idempotency`` to
-recognise retries, ``renewals`` to keep leases through a fail-over, and ``moments`` to read the
-history. ``late_requests`` refuses requests that their clients have abandoned. The sub-packages hold more code that several routes share:
+The routes reach the store through ``reading`` and ``writing``, and use ``points_in_time`` to read
+the history. The other sub-packages hold more code that several routes share:
 
 - ``forwarding``: redirects or forwards requests to the leader.
 - ``bodies``: the JSON in requests and responses.
@@ -17,7 +15,7 @@ history. ``late_requests`` refuses requests that their clients have abandoned. T
 - ``rewriting``: undo and apply.
 - ``events``: live information about the cluster.
 - ``traffic``: who keeps the node busy.
-- ``pages``: the dashboard's files and the manual.
+- ``pages``: the dashboard's files, the manual and ``/openapi.json``.
 
 ``app.Site`` has all routes, and builds the HTTP server.
 """

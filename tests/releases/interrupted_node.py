@@ -16,14 +16,14 @@ def replace(owner: object, name: str, value: object) -> None:
 
 def hold_back_later_steps() -> None:
     from minicloud.http.problems import Code
-    from minicloud.node.writes.timestamps import Stamps
+    from minicloud.node.writes.timestamps import Timestamper
     from minicloud.web.routes import retention
 
     def refuse() -> None:
         raise Code.OUTCOME_UNKNOWN("the later steps are held back")
 
     replace(retention, "CompactHistory", refuse)  # The request proposes the steps,
-    replace(Stamps, "tick", lambda *arguments: None)  # and so does the leader at each tick.
+    replace(Timestamper, "tick", lambda *arguments: None)  # and so does the leader at each tick.
 
 
 def snapshot_only_by_count() -> None:

@@ -36,7 +36,7 @@ def status_of(world: World, node_id: str) -> dict | None:
         return None
     status = process.node.status().document()
     status.uptime_seconds = process.uptime_s
-    process.node.describe_incidents(status)
+    process.node.add_diagnostics(status)
     return msgspec.to_builtins(status)
 
 

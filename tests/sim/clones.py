@@ -26,9 +26,9 @@ class Duplicate(Process):
 
     def _after(self, what: str) -> None:
         self.world.check(self, self.world.invariants.after)
-        if self.presence.is_excluded:
+        if self.clone_detector.is_excluded:
             self.world.counts["clone refused"] += 1
-        if self.presence.is_excluded or self.failure is not None:
+        if self.clone_detector.is_excluded or self.failure is not None:
             self.switch_off()
 
     def switch_off(self) -> None:
@@ -74,7 +74,7 @@ class Clones:
         return not (self._duplicates or self.witnesses) or (self._can_tell(one, other) and self._can_tell(other, one))
 
     def _can_tell(self, member: Process, clone: Process) -> bool:
-        if not self.is_clone(clone) or clone.presence.is_excluded:
+        if not self.is_clone(clone) or clone.clone_detector.is_excluded:
             return True
         if not isinstance(clone, Duplicate):
             return member in self.witnesses[clone.instance_id]

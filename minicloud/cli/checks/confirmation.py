@@ -40,7 +40,7 @@ separate requests.
 
 
 @frozen
-class Review:
+class Confirmation:
     """One of these commands, and how the user wants to see its changes."""
 
     ctl: Invocation

@@ -83,7 +83,7 @@ def neighbours(ctl: Invocation, prefix: str) -> str:
     """Return a warning if a prefix without a final slash matches any folder, and also something
     outside of ``PREFIX/``. For example, ``prod/api`` matches ``prod/api-v2/``.
 
-    Otherwise, return ``""``. A prefix that matches no folder, such as ``session-``, is no slip.
+    Otherwise, return ``""``. A prefix that matches no folder, such as ``session-``, is no typo.
     """
     from minicloud.client import ClientError
 

@@ -1,4 +1,4 @@
-"""Recognizes two slips that would erase history for good, and leaves time to stop them.
+"""Recognizes two typos that would erase history for good, and leaves time to stop them.
 
 ``--age 6m`` may be meant as months, and the prefix ``api`` as the folder ``api/``. Both can also be
 correct, and a terminal does not prove that a person is there. So the command waits instead of

@@ -13,7 +13,7 @@ LOCK_TTL_S = 10.0
 """The lock of an instance that is killed expires after this time."""
 
 
-class TurnLock:
+class RestartLock:
     """Holds the lock on the reactor for as long as the main thread wants it."""
 
     def __init__(self, client: TwistedClient, lock_name: str, instance_name: str) -> None:

@@ -31,7 +31,7 @@ the operator has replaced the nodes' certificates, which may take days.
 
 
 @define
-class NewAuthority:
+class CaRotation:
     """Calls ``_accept`` with the content of the CA file once its new certificates are proven."""
 
     _transport: Transport

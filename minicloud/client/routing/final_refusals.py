@@ -4,7 +4,7 @@ A leader refuses some writes before it proposes anything, such as a move whose t
 store then does not remember the Idempotency-Key. If an earlier attempt is still on its way, and
 somebody deletes the target, that attempt would succeed after we have reported the refusal.
 
-So the client sends a *seal*: an empty transaction with the same Idempotency-Key. Whichever of the
+So the client makes the refusal final: it sends an empty transaction with the same Idempotency-Key. Whichever of the
 two reaches the store first uses the key up, and the store rejects the other. The leader cannot do
 this by itself: it cannot tell that a request is a retry, so every refusal would cost a revision.
 
@@ -28,12 +28,15 @@ def may_be_forgotten(request: ClientRequest, refusal: ProblemDetails) -> bool:
     return refusal.code in ("conflict", "key_not_found", "not_kept", "store_full")
 
 
-def can_seal(request: ClientRequest) -> bool:
-    """Return whether a seal proves that the request writes nothing. It blocks only one step."""
+def can_make_final(request: ClientRequest) -> bool:
+    """Return whether the empty transaction proves that the request writes nothing.
+
+    That transaction blocks only one step of a request.
+    """
     return not (request.overwrites or request.has_steps)
 
 
-def seal_request(refused: ClientRequest) -> ClientRequest:
-    """Return the seal for a write. It needs the same token, to which the Idempotency-Key belongs."""
+def finalizing_request(refused: ClientRequest) -> ClientRequest:
+    """Return the empty transaction for a refused write. It needs the same token, to which the Idempotency-Key belongs."""
     empty = write_request("POST", "/txn", JSON_HEADERS, b"{}")
     return evolve(empty, idempotency_key=refused.idempotency_key, token=refused.token)

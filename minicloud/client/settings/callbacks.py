@@ -62,7 +62,7 @@ class ChangeCallback:
 
     async def _run(self, follower: Follower) -> None:
         def has_work() -> bool:
-            return follower.is_over or follower.keeper.status.settings is not self._delivered
+            return follower.is_over or follower.last_good.status.settings is not self._delivered
 
         while True:
             await self._transport.wait(follower.changed, has_work, inf)
@@ -80,7 +80,7 @@ class ChangeCallback:
             follower.changed.notify()
 
     async def _call(self, follower: Follower) -> None:
-        settings = follower.keeper.status.settings
+        settings = follower.last_good.status.settings
         outer = _running.get()
         _running.set(self)
         try:
@@ -113,6 +113,6 @@ class ChangeCallback:
         check_process(follower.process)  # The fork may have broken a request of the function.
         _log.warning(
             "on_change of the settings %s has raised %s. Its text is not shown, because it may contain a value.",
-            follower.keeper.label,
+            follower.last_good.label,
             type(error).__name__,
         )

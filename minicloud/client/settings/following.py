@@ -18,7 +18,7 @@ from math import inf
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientClosed, ClientError, FailedAttempt, InvalidSettings, Unavailable, is_outage
 from minicloud.client.routing.timeouts import LONGEST_PAUSE_S, READ_TIMEOUT_S
-from minicloud.client.settings.last_good import Keeper
+from minicloud.client.settings.last_good import LastGoodSettings
 from minicloud.client.settings.prefix_reader import MAX_PREFIX_BYTES, PrefixReader, PrefixState
 from minicloud.client.settings.reporting import Reporter
 from minicloud.client.settings.watches import PrefixWatch
@@ -33,11 +33,13 @@ _log = logging.getLogger("minicloud")
 
 
 class Follower:
-    """Gives each new state of the keys to a ``Keeper``."""
+    """Gives each new state of the keys to a ``LastGoodSettings``."""
 
-    def __init__(self, keys: KeyMethods, prefixes: Sequence[str], keeper: Keeper, service: str | None = None) -> None:
+    def __init__(
+        self, keys: KeyMethods, prefixes: Sequence[str], last_good: LastGoodSettings, service: str | None = None
+    ) -> None:
         self.process = os.getpid()
-        self.keeper = keeper
+        self.last_good = last_good
         self.changed = Signal()
         """Notified when the settings or their health may have changed, and when a task ends."""
         self._keys = keys
@@ -47,13 +49,13 @@ class Follower:
         """Wakes the task ``_follow``."""
 
         # Watches
-        self.watches = [PrefixWatch(keys, prefix, self._news, keeper.expiry_hint) for prefix in prefixes]
+        self.watches = [PrefixWatch(keys, prefix, self._news, last_good.expiry_hint) for prefix in prefixes]
         self._handled: list[PrefixState | None] = [None] * len(prefixes)
         """The state of each watch when we last caught up with it."""
         self._current_at = -inf
-        """The keeper has seen every write that was acknowledged before this time."""
+        """``last_good`` has seen every write that was acknowledged before this time."""
         self._tried_at = -inf
-        """When the keeper last got the keys, or tried the refused ones again."""
+        """When ``last_good`` last got the keys, or tried the refused ones again."""
         self._stale_since = inf
         self._has_warned_of_staleness = False
 
@@ -92,15 +94,15 @@ class Follower:
 
     def for_child(self) -> Follower:
         """Return a follower for a forked child. It writes neither the cache nor a record."""
-        return Follower(self._keys, self._reader.prefixes, self.keeper.for_child())
+        return Follower(self._keys, self._reader.prefixes, self.last_good.for_child())
 
     async def load(self) -> None:
         """Get the first settings, from the cluster or else from the cache. Raises ClientError."""
         await self._read()
         if self._read_error is not None and not is_outage(self._read_error):
             raise self._read_error
-        if problem := self._read_error or self.keeper.status.refusal:
-            self.keeper.fall_back_to_cache(problem)
+        if problem := self._read_error or self.last_good.status.refusal:
+            self.last_good.fall_back_to_cache(problem)
             self._has_warned_of_staleness = self._read_error is not None
 
     def start(self) -> None:
@@ -163,7 +165,7 @@ class Follower:
             if not self.is_over:  # With Twisted, ``stop`` ends the tasks with an ordinary exception.
                 # The error's own text may contain a value.
                 self._failure = ClientClosed(f"an unexpected {type(error).__name__} has ended the settings")
-                _log.warning("The settings %s are stale for good: %s.", self.keeper.label, self._failure)
+                _log.warning("The settings %s are stale for good: %s.", self.last_good.label, self._failure)
         finally:
             self._running.discard(job)
             self._has_ended = True
@@ -180,7 +182,7 @@ class Follower:
             if self.is_over:
                 return
             self._retry_refusal()
-            self.keeper.maintain_cache(self._keys._router.configured)
+            self.last_good.maintain_cache(self._keys._router.configured)
             self._guard()
             self.changed.notify()
             await self._transport.wait(self._news, self._has_work, LONGEST_PAUSE_S)
@@ -197,7 +199,7 @@ class Follower:
         )
 
     async def _catch_up(self) -> None:
-        """Give the keeper a state that is at least as new as that of each watch."""
+        """Give ``last_good`` a state that is at least as new as that of each watch."""
         # Get the time first: other threads may advance the watches meanwhile.
         watched_until = min(watch.current_at for watch in self.watches)
         states = [watch.state for watch in self.watches]
@@ -217,18 +219,18 @@ class Follower:
             self._current_at = max(self._current_at, watched_until)
 
     def _has_seen(self, watched: PrefixState) -> bool:
-        """Return whether the keeper's state includes that of a watch.
+        """Return whether ``last_good``'s state includes that of a watch.
 
         The revisions alone cannot tell, because another cluster may have taken over the address.
         """
-        newest = self.keeper.status.newest
+        newest = self.last_good.status.newest
         if newest is None or watched.revision > newest.revision:
             return False
         return all(newest.values[prefix] == values for prefix, values in watched.values.items())
 
     def _is_next_state(self, watched: PrefixState) -> bool:
         """Return whether the state of a watch can be used without a read."""
-        newest = self.keeper.status.newest
+        newest = self.last_good.status.newest
         if len(self.watches) > 1 or newest is None or watched.revision <= newest.revision:
             return False
         # A read refuses too large a prefix. Do not accept keys with which a restart would fail.
@@ -253,28 +255,28 @@ class Follower:
         self._last_ended_read = self._last_begun_read
 
     def _take(self, state: PrefixState) -> None:
-        self.keeper.take(state)
+        self.last_good.take(state)
         self._tried_at = self._transport.now()
         self._report()
 
     def _retry_refusal(self) -> None:
         """Try refused keys again if that is due. This needs no request, so it works in an outage."""
-        if self.keeper.status.refusal is None or self._transport.now() - self._tried_at < RETRY_EVERY_S:
+        if self.last_good.status.refusal is None or self._transport.now() - self._tried_at < RETRY_EVERY_S:
             return
-        self.keeper.retry()
+        self.last_good.retry()
         self._tried_at = self._transport.now()
-        if self.keeper.status.refusal is None:  # Otherwise, only a read may renew the record.
+        if self.last_good.status.refusal is None:  # Otherwise, only a read may renew the record.
             self._report()
 
     def _report(self) -> None:
-        if self._reporter is not None and self.keeper.status.has_settings:
-            self._reporter.report(self.keeper.status)
+        if self._reporter is not None and self.last_good.status.has_settings:
+            self._reporter.report(self.last_good.status)
 
     def _guard(self) -> None:
         """Log when the settings become stale or current again, and leave a node that lags."""
         if not self.is_stale:
             if self._has_warned_of_staleness:
-                _log.info("The settings %s are current again.", self.keeper.label)
+                _log.info("The settings %s are current again.", self.last_good.label)
             self._stale_since = inf
             self._has_warned_of_staleness = False
             return
@@ -282,7 +284,7 @@ class Follower:
         self._stale_since = min(self._stale_since, now)
         if now - self._stale_since >= QUIET_S and not self._has_warned_of_staleness:
             self._has_warned_of_staleness = True
-            _log.warning("The settings %s are stale: %s", self.keeper.label, self._why_stale())
+            _log.warning("The settings %s are stale: %s", self.last_good.label, self._why_stale())
         for watch in self.watches:
             watch.stream.leave_if_behind(STALE_AFTER_S)
 
@@ -311,10 +313,10 @@ class Follower:
             self.check_running()
             if has_ended_in_time and (error := self._read_error) is not None:
                 raise error.with_traceback(None)
-            reason = f"the settings {self.keeper.label} have not caught up: {self._why_stale()}"
+            reason = f"the settings {self.last_good.label} have not caught up: {self._why_stale()}"
             raise Unavailable((FailedAttempt("", reason),), timed_out=True)
         # After an outage, the read may be quicker than the watches. Do not return as stale.
         left_s = min(deadline - self._transport.now(), READ_TIMEOUT_S)
         await self._transport.wait(self.changed, lambda: self.is_over or not self.is_stale, left_s)
-        if (refusal := self.keeper.status.refusal) is not None:
+        if (refusal := self.last_good.status.refusal) is not None:
             raise InvalidSettings(str(refusal))  # A new error, because ``error`` must get no traceback.

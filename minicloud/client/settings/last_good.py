@@ -13,7 +13,7 @@ from minicloud.client.errors import ClientError, InvalidSettings
 from minicloud.client.settings.binding.conversion import Conversion, convert
 from minicloud.client.settings.binding.faults import Fault, explain, list_keys
 from minicloud.client.settings.binding.generated import Generated
-from minicloud.client.settings.binding.model_types import Shape
+from minicloud.client.settings.binding.model_types import DeclaredType
 from minicloud.client.settings.binding.names import expiring_hints
 from minicloud.client.settings.cache import SettingsCache
 from minicloud.client.settings.prefix_reader import PrefixState, revision_of_change
@@ -39,7 +39,7 @@ class Status:
     unknown_keys: tuple[str, ...] = ()
     """The newest keys that no field takes, in the order of the record's ``unknown_keys``."""
     expiry_hints: Mapping[str, str] = field(factory=dict)
-    """The result of ``Keeper.expiry_hint`` for each key that expires."""
+    """The result of ``LastGoodSettings.expiry_hint`` for each key that expires."""
     may_lack_valid_change: bool = False
     """Whether a forked child has found only invalid keys, which have changed since the fork."""
 
@@ -76,10 +76,10 @@ class Status:
 
 
 @define(eq=False)
-class Keeper:
+class LastGoodSettings:
     """Holds the ``status`` of the settings in one process."""
 
-    _model: Shape
+    _model: DeclaredType
     _prefixes: Sequence[str]
     _may_be_empty: Collection[str]
     _cache: SettingsCache | None = None
@@ -96,7 +96,7 @@ class Keeper:
         """Names the settings in messages, as in "The settings under 'shop/' are stale"."""
         return "under " + " and ".join(map(repr, self._prefixes))
 
-    def for_child(self) -> Keeper:
+    def for_child(self) -> LastGoodSettings:
         """Return a copy for a forked child, which leaves the writing of the cache to its parent.
 
         The fork may have been hours ago. If the keys are invalid now, only the parent's cache has
@@ -228,7 +228,7 @@ def _log_new_hints(old: Status, new: Status) -> None:
         _log.warning("%s.", hint)
 
 
-def _unknown_as_faults(conversion: Conversion, model: Shape) -> Iterator[Fault]:
+def _unknown_as_faults(conversion: Conversion, model: DeclaredType) -> Iterator[Fault]:
     for key in sorted(conversion.unknown_keys):
         yield Fault((key,), f"no field of {model.name} takes this name", "unknown")
     for key in sorted(conversion.partly_unknown_keys):

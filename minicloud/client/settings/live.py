@@ -53,11 +53,11 @@ class _LiveSettings(ABC, Generic[T]):
         refuse_unknown: bool = False,
         on_change: Callable[[T], object] | None = None,
     ) -> None:
-        from minicloud.client.settings.binding.model_types import shape_of_model
+        from minicloud.client.settings.binding.model_types import type_of_model
 
         self._keys = keys
         self._transport = keys._transport
-        self._model = shape_of_model(model)
+        self._model = type_of_model(model)
         self._prefixes = _checked_prefixes(prefixes)
         self._may_be_empty = _checked_may_be_empty(may_be_empty, self._prefixes)
         # The path is made absolute, because a daemon changes its folder.
@@ -92,8 +92,8 @@ class _LiveSettings(ABC, Generic[T]):
         if follower.is_over and not (self._is_closed or self._has_warned_of_end):
             self._has_warned_of_end = True
             reason = "their client is closed" if self._transport.is_closed else "no event loop or thread follows them"
-            _log.warning("The settings %s are stale for good: %s.", follower.keeper.label, reason)
-        settings: T = follower.keeper.status.settings
+            _log.warning("The settings %s are stale for good: %s.", follower.last_good.label, reason)
+        settings: T = follower.last_good.status.settings
         return settings
 
     @property
@@ -106,7 +106,7 @@ class _LiveSettings(ABC, Generic[T]):
         if self._newest_follower is None:
             return None
         follower = self._follower()
-        return follower.error or follower.keeper.status.refusal
+        return follower.error or follower.last_good.status.refusal
 
     @property
     def is_stale(self) -> bool:
@@ -122,9 +122,9 @@ class _LiveSettings(ABC, Generic[T]):
         follower = self._newest_follower  # Not ``_follower()``, which may start tasks in a child.
         if follower is None:
             return f"<{type(self).__name__}: {self._model.name}, not started>"
-        revision = follower.keeper.status.accepted_revision
+        revision = follower.last_good.status.accepted_revision
         remark = ", stale" if _may_lack_change(follower) else ""
-        return f"<{type(self).__name__}: {self._model.name} {follower.keeper.label} at revision {revision}{remark}>"
+        return f"<{type(self).__name__}: {self._model.name} {follower.last_good.label} at revision {revision}{remark}>"
 
     # After a fork
 
@@ -193,13 +193,13 @@ class _LiveSettings(ABC, Generic[T]):
     async def _start_follower(self) -> None:
         from minicloud.client.settings.cache import SettingsCache
         from minicloud.client.settings.following import Follower
-        from minicloud.client.settings.last_good import Keeper
+        from minicloud.client.settings.last_good import LastGoodSettings
 
         cache = None
         if self._cache_file is not None:
             cache = SettingsCache(self._cache_file, self._keys._router.configured, self._prefixes)
-        keeper = Keeper(self._model, self._prefixes, self._may_be_empty, cache, self._refuse_unknown)
-        follower = Follower(self._keys, self._prefixes, keeper, self._service)
+        last_good = LastGoodSettings(self._model, self._prefixes, self._may_be_empty, cache, self._refuse_unknown)
+        follower = Follower(self._keys, self._prefixes, last_good, self._service)
         await follower.load()
         try:
             follower.start()
@@ -247,7 +247,7 @@ class _LiveSettings(ABC, Generic[T]):
 
 def _may_lack_change(follower: Follower) -> bool:
     # The second reason is no part of ``Follower.is_stale``, because no other node would cure it.
-    return follower.is_stale or follower.keeper.status.may_lack_valid_change
+    return follower.is_stale or follower.last_good.status.may_lack_valid_change
 
 
 def _checked_prefixes(prefixes: Sequence[str]) -> list[str]:

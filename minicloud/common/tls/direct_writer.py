@@ -25,7 +25,7 @@ def plain_socket(transport: object) -> socket.socket | None:
 
 
 @implementer(IPullProducer)
-class PromptWriter:
+class DirectWriter:
     """Replaces the writing side of a TCP transport, and writes directly to its socket.
 
     If the socket is full, the unsent bytes and all later writes go to the transport as a backlog.

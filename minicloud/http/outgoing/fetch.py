@@ -29,7 +29,7 @@ class WrongNode(WrongResponse):
     """A different node than the expected one has responded at the address."""
 
 
-async def ask(
+async def fetch_document(
     sender: Sender,
     url: str,
     kind: type[_Document],

@@ -13,7 +13,7 @@ _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
 and 0xFE is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``."""
 
 
-class PromptReactor:
+class WindowsConnectReactor:
     """For Windows: a reactor wrapper that makes connections to closed local ports fail at once.
 
     Windows retries a refused connection for two seconds, so the caller gets a timeout instead of a refusal. A starting node

@@ -27,7 +27,7 @@ class _Second:
     commit_s: float
 
 
-class Pace:
+class SaturationMeter:
     """The last seconds of one node. For ``take_commit_s``, see Proposals.take_fastest_commit_s."""
 
     def __init__(self, meters: TimeMeters, take_commit_s: Callable[[], float], now: Callable[[], float]) -> None:

@@ -22,7 +22,7 @@ SILENCE_S = 60.0
 _log = Logger(namespace="minicloud.node.restores")  # Users' log filters know this name.
 
 
-class UnfinishedRestore:
+class StalledRestore:
     """Measures how long the current restore has been stalled. Only the leader abandons a restore."""
 
     def __init__(

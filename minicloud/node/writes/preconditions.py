@@ -3,7 +3,7 @@
 For example, a merge of a host and a port logs only the host if the port already has its value. The
 port must still have that value when the entry is applied.
 
-The leader runs such a *last check* when it has applied its whole log, and appends the command in
+The leader checks such a *precondition* when it has applied its whole log, and appends the command in
 the same turn. By Raft's log matching, an entry can commit only behind the entries that it was
 appended to. So every member applies the command to the keys that the check has seen, even if
 another leader commits the entry.
@@ -22,7 +22,7 @@ MAX_ROUND_KEYS = 20_000
 
 
 @frozen
-class LastCheck:
+class Precondition:
     """The condition of one command."""
 
     run: Callable[[], CheckFailed | None]
@@ -41,13 +41,13 @@ class CheckRound:
     """The keys that the round's commands may change. The store does not show these changes yet."""
     _key_count: int = 0
 
-    def admit(self, check: LastCheck) -> bool:
+    def admit(self, check: Precondition) -> bool:
         """Count a check's keys, and return whether it can run now. The first check always can."""
         if self._key_count >= MAX_ROUND_KEYS:
             return False
         self._key_count += len(check.read_keys) + len(check.written_keys)
         return not self._written_keys or self._written_keys.isdisjoint(check.read_keys)
 
-    def record_pass(self, check: LastCheck) -> None:
+    def record_pass(self, check: Precondition) -> None:
         """Note that a check has passed, so its command precedes the round's later commands."""
         self._written_keys.update(check.written_keys)

@@ -11,7 +11,7 @@ commit, even if this node no longer leads.
 A proposal moves from ``_new`` to ``_batches`` when it is appended, and to ``_outcomes`` when it
 succeeds or fails. Its callback then runs in :meth:`Proposals.deliver`.
 
-A proposal with a last check (see :mod:`minicloud.node.writes.preconditions`) needs the whole log to be
+A proposal with a precondition (see :mod:`minicloud.node.writes.preconditions`) needs the whole log to be
 applied, so it holds up the *plain* proposals behind it, which have no check. But after one round of
 checks, all plain proposals move ahead of the checks that remain. So they wait for one extra commit,
 however many checks are queued. For example, with the merges M1 to M3 and the puts P1 to P3::
@@ -50,9 +50,9 @@ from minicloud.node.instruments import NodeInstruments
 from minicloud.node.quotas.priority import is_expiry
 from minicloud.node.quotas.quota import Quota
 from minicloud.node.settings import NO_LEADER_TIMEOUT_S
-from minicloud.node.writes.preconditions import CheckRound, LastCheck
+from minicloud.node.writes.preconditions import CheckRound, Precondition
 from minicloud.node.writes.revocations import ByToken, Revocations, removed_names
-from minicloud.node.writes.timestamps import Stamps
+from minicloud.node.writes.timestamps import Timestamper
 from minicloud.raft.configuration import Member
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
@@ -95,7 +95,7 @@ class _Proposal(Struct, eq=False):
     started_s: float
     deadline_s: float
     attribution: Attribution
-    last_check: LastCheck | None
+    precondition: Precondition | None
 
 
 class _ProposalBatch(Struct, eq=False):
@@ -128,7 +128,7 @@ class Proposals:
         instruments: NodeInstruments,
         now: Callable[[], float],
         quota: Quota,
-        stamps: Stamps,
+        timestamper: Timestamper,
         revocations: Revocations,
     ) -> None:
         self._raft = gate.raft
@@ -137,15 +137,15 @@ class Proposals:
         self._instruments = instruments
         self._now = now
         self._quota = quota
-        self._stamps = stamps
+        self._timestamper = timestamper
         self._revocations = revocations
         self._waits_until_applied = False
         """Whether the proposals in ``_new`` must wait until the whole log is applied. Near a limit,
         only then can the quota tell whether they fit. See :mod:`minicloud.node.quotas.quota`. A
-        last check needs the same.
+        precondition needs the same.
         """
         self._may_have_checks = False
-        """False if no proposal in ``_new`` has a last check. It saves ordinary drains a search."""
+        """False if no proposal in ``_new`` has a precondition. It saves ordinary drains a search."""
         self._new: list[_Proposal] = []
         """Proposals not yet in the log. They wait here for the next drain, or until an election or a leadership transfer has ended."""
         self._in_doubt: list[_Proposal] = []
@@ -178,7 +178,7 @@ class Proposals:
         timeout_s: float,
         on_outcome: OnOutcome,
         attribution: Attribution,
-        last_check: LastCheck | None,
+        precondition: Precondition | None,
     ) -> None:
         """Queue a command for :meth:`append_new`, or reject it at once; see Node.submit."""
         if type(command) is IdempotentRequest and type(command.command) is Put:
@@ -198,8 +198,8 @@ class Proposals:
             on_outcome(NotLeader(leader))
         else:
             now = self._now()
-            proposal = _Proposal(command, size, on_outcome, now, now + timeout_s, attribution, last_check)
-            if last_check is not None:
+            proposal = _Proposal(command, size, on_outcome, now, now + timeout_s, attribution, precondition)
+            if precondition is not None:
                 self._may_have_checks = True
             if goes_first:
                 self._new.insert(0, proposal)
@@ -264,7 +264,7 @@ class Proposals:
 
     def _append_with_checks(self) -> None:
         """Append the proposals ahead of the first check. If there are none, run a round of checks."""
-        ahead = list(takewhile(lambda proposal: proposal.last_check is None, self._new))
+        ahead = list(takewhile(lambda proposal: proposal.precondition is None, self._new))
         self._may_have_checks = len(ahead) < len(self._new)
         # Expiries jump the queue. If checks waited for those, a series of them would block it.
         is_check_next = self._may_have_checks and all(is_expiry(proposal.command) for proposal in ahead)
@@ -283,7 +283,7 @@ class Proposals:
         postponed = []
         follows_plain_write = False
         for proposal in self._new:
-            check = proposal.last_check
+            check = proposal.precondition
             if check is None:
                 plain.append(proposal)
                 follows_plain_write = follows_plain_write or not is_expiry(proposal.command)
@@ -299,7 +299,7 @@ class Proposals:
             self._append_first(len(passed) + len(plain))
         # If a command has passed but did not fit into this drain, a later round checks it again.
         # The plain proposals must not wait for that round.
-        self._new.sort(key=lambda proposal: proposal.last_check is not None)
+        self._new.sort(key=lambda proposal: proposal.precondition is not None)
 
     def _take_new(self) -> list[_Proposal]:
         new = self._new
@@ -390,7 +390,7 @@ class Proposals:
         commands = [proposal.command for proposal in proposals]
         if self._raft.log.configuration.format < HISTORY_FORMAT:
             return commands
-        return self._stamps.stamp(commands, [proposal.attribution for proposal in proposals])
+        return self._timestamper.stamp(commands, [proposal.attribution for proposal in proposals])
 
     # Outcomes
 

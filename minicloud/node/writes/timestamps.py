@@ -39,7 +39,7 @@ Submit: TypeAlias = Callable[[Command, float, Callable[[Outcome | NodeError], No
 """The type of ``Node.submit``."""
 
 
-class Stamps:
+class Timestamper:
     """Stamps the commands that this node proposes."""
 
     def __init__(

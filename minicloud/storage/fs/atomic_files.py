@@ -79,7 +79,7 @@ def publish(files: Files, path: str) -> None:
     files.sync_dir(parent_of(path))
 
 
-def replace_whole(files: Files, path: str, data: bytes, *, insist: bool = True) -> None:
+def replace_atomically(files: Files, path: str, data: bytes, *, insist: bool = True) -> None:
     """Replace the content of a file atomically, or create the file. Returns once the change is on disk.
 
     A caller that tries again later does not ``insist``, see ``Files.rename``.

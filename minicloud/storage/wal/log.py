@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 
 from minicloud.raft.entries import Entry
 from minicloud.storage.errors import DiskUnavailable
-from minicloud.storage.fs.atomic_files import detecting_full_disk, prepare, publish, replace_whole
+from minicloud.storage.fs.atomic_files import detecting_full_disk, prepare, publish, replace_atomically
 from minicloud.storage.fs.files import AppendFile, Files
 from minicloud.storage.fs.garbage import Garbage
 from minicloud.storage.wal.log_reader import LogContent
@@ -51,7 +51,7 @@ def first_segment_content() -> bytes:
 
 def make_empty_log(files: Files) -> None:
     """Create the log of a new data folder. Raises DiskUnavailable, OSError."""
-    replace_whole(files, segment_path(FIRST_SEGMENT), first_segment_content())
+    replace_atomically(files, segment_path(FIRST_SEGMENT), first_segment_content())
 
 
 class Log:

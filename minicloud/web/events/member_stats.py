@@ -16,7 +16,7 @@ from attrs import Factory, define
 
 from minicloud.common.status import RaftStatusDocument
 from minicloud.common.tasks import NamedTasks
-from minicloud.http.outgoing.fetch import ask
+from minicloud.http.outgoing.fetch import fetch_document
 from minicloud.http.outgoing.sender import RequestFailed, Sender
 from minicloud.raft.configuration import Member
 from minicloud.web.events.changes import ClusterChange
@@ -94,7 +94,7 @@ class _Bookmark:
     outages: dict[str, Outage] = Factory(dict)
 
 
-class Gatherer:
+class MemberStats:
     """Reads the events of other members. Each member has at most one request in flight."""
 
     def __init__(
@@ -145,7 +145,7 @@ class Gatherer:
         url = f"{self._scheme}://{member.http_addr}/events?{query}"
         headers = [(POLLED_BY, self._node_id)]
         try:
-            document = await ask(self._sender, url, _Document, POLL_TIMEOUT_S, member.node_id, headers)
+            document = await fetch_document(self._sender, url, _Document, POLL_TIMEOUT_S, member.node_id, headers)
         except RequestFailed:
             return  # The dashboard tells the user that this member's samples are missing.
         if document.cluster.status.node_id == member.node_id:

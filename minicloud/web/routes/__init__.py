@@ -1,1 +1,4 @@
-"""The routes, one module for each subject."""
+"""The routes, one module for each subject.
+
+Begin with ``reads`` and ``writes``, which serve ``/kv/{key}``. ``web.app`` imports every module here.
+"""

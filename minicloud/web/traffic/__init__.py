@@ -1,1 +1,4 @@
-"""Finds out who keeps a node busy, for ``GET /top``."""
+"""Finds out who keeps a node busy, for ``GET /top``.
+
+``tally`` adds up the requests, and ``labels`` describes a request without its secrets.
+"""

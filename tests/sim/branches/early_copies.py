@@ -81,7 +81,7 @@ def _may_ask_to_join(machine: Machine) -> bool:
     process = machine.process
     if process is None:
         return True
-    return not process.presence.has_been_member and process.participation._joining._stage is not JoinStage.MEMBER
+    return not process.clone_detector.has_been_member and process.lifecycle._joining._stage is not JoinStage.MEMBER
 
 
 def end_early_copy(run: Run) -> None:

@@ -194,7 +194,7 @@ class _Attempt:
         """
         world = self._world
         named = [node_id for node_id in sorted(world.machines) if node_id in advice and node_id != process.node_id]
-        join_url = process.participation._settings.join_url
+        join_url = process.lifecycle._settings.join_url
         if all(f"http://{world.machines[node_id].http_addr}" in join_url for node_id in named):
             return
         world.reached.add("a join_url to complete")

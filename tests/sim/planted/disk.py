@@ -30,13 +30,13 @@ def log_synced_now_and_then(patcher: Patcher) -> None:
 
 @bug("A file is renamed before it was synced.")
 def whole_files_not_synced(patcher: Patcher) -> None:
-    def replace_whole(files, path, data, insist):
+    def replace_atomically(files, path, data, insist):
         file = files.create(path + ".tmp")
         file.write(data)
         file.close()
         atomic_files.publish(files, path)
 
-    patcher.set(hard_state, "replace_whole", replace_whole)
+    patcher.set(hard_state, "replace_atomically", replace_atomically)
 
 
 @bug("The folder is not synced after a new segment was renamed.")
@@ -46,11 +46,11 @@ def segment_name_not_synced(patcher: Patcher) -> None:
 
 @bug("The folder is not synced after the file with term and vote was renamed.")
 def hard_state_name_not_synced(patcher: Patcher) -> None:
-    def replace_whole(files, path, data, insist):
+    def replace_atomically(files, path, data, insist):
         atomic_files.prepare(files, path, data)
         files.rename(path + ".tmp", path)
 
-    patcher.set(hard_state, "replace_whole", replace_whole)
+    patcher.set(hard_state, "replace_atomically", replace_atomically)
 
 
 @bug("A failed sync of the log is repeated, and the second one counts.")

@@ -15,7 +15,7 @@ from minicloud.kv.history.reads import KnownKey
 from minicloud.kv.history.recording import StoreHistory
 from minicloud.kv.history.versions import DroppedRepeats, SavedKeyHistories
 from minicloud.kv.store import Store
-from minicloud.node.writes.timestamps import Stamps
+from minicloud.node.writes.timestamps import Timestamper
 from minicloud.web.routes.history import HistoryOptions
 from minicloud.web.routes.undo import _Undo
 from tests.sim.planted import patcher as patchers
@@ -44,8 +44,10 @@ def snapshot_forgets_notes(patcher: Patcher) -> None:
 
 @bug("All writes of a batch get the author and the note of the first.")
 def batch_has_one_attribution(patcher: Patcher) -> None:
-    original = Stamps.stamp
-    patcher.set(Stamps, "stamp", lambda stamps, commands, attributions: original(stamps, commands, attributions[:1]))
+    original = Timestamper.stamp
+    patcher.set(
+        Timestamper, "stamp", lambda stamps, commands, attributions: original(stamps, commands, attributions[:1])
+    )
 
 
 @bug("Versions are dropped at each CompactHistory, whatever their age.")

@@ -10,12 +10,12 @@ from minicloud.kv import keyspace
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.commands import ALWAYS
 from minicloud.kv.leases import Lease, Leases
-from minicloud.kv.lock_queues import Queues
+from minicloud.kv.lock_queues import LockQueues
 from minicloud.kv.records import extras_of
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
 from minicloud.node import lock_waiters
-from minicloud.node.lock_waiters import Waiters
+from minicloud.node.lock_waiters import LockWaiters
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
 
@@ -92,7 +92,7 @@ def snapshot_reverses_queues(patcher: Patcher) -> None:
 
 @bug("A waiter that has died stays in its queue.")
 def dead_waiters_stay(patcher: Patcher) -> None:
-    patcher.set(Waiters, "_remove_absent", lambda waiters, key, since_s, now: None)
+    patcher.set(LockWaiters, "_remove_absent", lambda waiters, key, since_s, now: None)
 
 
 @bug("A step that fails does not undo the earlier ones.")
@@ -121,7 +121,7 @@ def fence_outlives_its_session(patcher: Patcher) -> None:
 
 @bug("A free lock goes to the waiter that came last.", needs_kind="queue_for_lock")
 def newest_waiter_comes_first(patcher: Patcher) -> None:
-    patcher.set(Queues, "first", lambda queues, key: next(reversed(queues.tickets(key)), None))
+    patcher.set(LockQueues, "first", lambda queues, key: next(reversed(queues.tickets(key)), None))
 
 
 @bug("The leader releases an unclaimed lock although its waiter has come back.", needs_kind="hang_up")

@@ -192,9 +192,9 @@ def proposed_again_after_an_election(patcher: Patcher) -> None:
     original = Proposals.propose
     original_finish = Driver._follow_up
 
-    def propose(self, command, timeout_s, on_outcome, attribution, last_check):
+    def propose(self, command, timeout_s, on_outcome, attribution, precondition):
         asked = Deferred().addCallback(on_outcome)
-        original(self, command, timeout_s, asked.callback, attribution, last_check)
+        original(self, command, timeout_s, asked.callback, attribution, precondition)
         vars(self).setdefault("waiting", []).append((asked, command, self._raft.current_term))
 
     def finish(driver, ready):

@@ -111,7 +111,7 @@ def test_a_dismissal_holds_even_if_the_others_still_run(leader):
     world.machines["n1"].joins_through = ("n2", "n3")
     copy = world.start("n1")
     world.run(DECIDED_S)
-    copy.run("dismiss", copy.participation.dismiss, *copy.node.status().suspended_for)
+    copy.run("dismiss", copy.lifecycle.dismiss, *copy.node.status().suspended_for)
     written = write(world, via="n1")
     world.restart("n1")
     world.run(1.0)

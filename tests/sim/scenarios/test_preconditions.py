@@ -10,7 +10,7 @@ from minicloud.node.errors import CheckFailed, NotLeader, Overloaded, ProposalLo
 from minicloud.node.quotas import trial_run
 from minicloud.node.quotas.quota import Quota
 from minicloud.node.writes import preconditions, proposals
-from minicloud.node.writes.preconditions import LastCheck
+from minicloud.node.writes.preconditions import Precondition
 from minicloud.raft.messages import AppendEntries
 from tests.sim.stage import ELECTION_S, Traffic, ask, elect, isolate, others, propose_directly, rejoin, settle, world_of
 
@@ -26,7 +26,7 @@ class Leader:
         """The revisions at which checks have run."""
 
     def send(self, command, check=None, timeout_s=10.0):
-        return ask(self.process, partial(self.node.propose, command, timeout_s, last_check=check))
+        return ask(self.process, partial(self.node.propose, command, timeout_s, precondition=check))
 
     def create(self, key, unless="rival", timeout_s=10.0):
         """Create a key, unless another key exists."""
@@ -38,7 +38,7 @@ class Leader:
             record = self.node.store.get(unless)
             return None if record is None else CheckFailed(unless, record.revision)
 
-        return LastCheck(run, read_keys=[unless], written_keys=[key])
+        return Precondition(run, read_keys=[unless], written_keys=[key])
 
     def errors(self, *responses):
         """Wait for responses, and return the type of each error, or None."""
@@ -122,7 +122,7 @@ def test_a_command_that_times_out_before_its_check_is_never_applied(leader):
 
 def test_a_cancelled_command_is_still_checked(leader):
     leader.send(Put("rival", b""))
-    proposed = leader.node.propose(creation("a"), 10.0, last_check=leader.check("a", "rival"))
+    proposed = leader.node.propose(creation("a"), 10.0, precondition=leader.check("a", "rival"))
     proposed.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
     assert leader.errors(leader.send(Put("later", b""))) == [None]
     assert leader.rounds

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from minicloud.cli.points_in_time import parse_moment
+from minicloud.cli.points_in_time import parse_point_in_time
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
@@ -44,7 +44,7 @@ sets_the_zone = pytest.mark.skipif(not hasattr(time, "tzset"), reason="needs a P
     ],
 )
 def test_what_has_one_meaning_everywhere_needs_no_remark(typed: str, sent: str) -> None:
-    assert parse_moment(typed, NOW) == (sent, "")
+    assert parse_point_in_time(typed, NOW) == (sent, "")
 
 
 @sets_the_zone
@@ -60,7 +60,7 @@ def test_what_has_one_meaning_everywhere_needs_no_remark(typed: str, sent: str) 
     ],
 )
 def test_a_missing_date_or_zone_is_filled_in(in_berlin: None, typed: str, sent: str, understood: str) -> None:
-    assert parse_moment(typed, NOW) == (sent, understood)
+    assert parse_point_in_time(typed, NOW) == (sent, understood)
 
 
 @sets_the_zone
@@ -75,7 +75,7 @@ def test_a_missing_date_or_zone_is_filled_in(in_berlin: None, typed: str, sent: 
 )
 def test_a_local_time_is_never_guessed(in_berlin: None, typed: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
-        parse_moment(typed, NOW)
+        parse_point_in_time(typed, NOW)
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,7 @@ def test_a_local_time_is_never_guessed(in_berlin: None, typed: str, message: str
 )
 def test_other_text_is_refused(typed: str) -> None:
     with pytest.raises(ValueError, match=r"expected a revision|does not exist|out of range"):
-        parse_moment(typed, NOW)
+        parse_point_in_time(typed, NOW)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.client import OutcomeUnknown, TwistedClient, Unauthorized, Unavailable
 from minicloud.client_config.connection import VARIABLES
-from minicloud.client_config.inherited import HANDOVER_VARIABLE
+from minicloud.client_config.inherited import INHERITED_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.clients import CLIENTS, client_of
 from tests.support.scripted_servers import PUT_DONE, Network, document, late, problem
@@ -25,7 +25,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder.mkdir()
     (folder / "servers").write_text("https://a\nhttps://b\n")
     (folder / "token").write_text("old\n")
-    for name in (*VARIABLES, HANDOVER_VARIABLE):
+    for name in (*VARIABLES, INHERITED_VARIABLE):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("MINICLOUD_CLIENT", str(folder))
     return folder

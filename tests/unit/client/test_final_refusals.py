@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.client import Conflict, LockLost, LockTaken, NotFound, NotKept, OutcomeUnknown, StoreFull
 from minicloud.client.requests import write_request
-from minicloud.client.routing.final_refusals import seal_request
+from minicloud.client.routing.final_refusals import finalizing_request
 from tests.support.scripted_servers import NO_LEADER, PUT_DONE, document, late, problem, raw
 from tests.support.world import RealWorld, new_cluster
 
@@ -138,7 +138,7 @@ def test_without_a_confirmed_seal_the_outcome_is_unknown(network, kv, response):
 
 
 def test_a_seal_keeps_the_token_of_its_call():
-    assert seal_request(write_request("POST", "/copy").with_token("former")).token == "former"
+    assert finalizing_request(write_request("POST", "/copy").with_token("former")).token == "former"
 
 
 def test_a_lock_without_an_unanswered_attempt_withdraws_nothing(network, kv):

@@ -16,7 +16,7 @@ from minicloud.client.credential_files import CredentialFiles
 from minicloud.client.routing import ca_rotation, folder_servers
 from minicloud.client.routing.folder_servers import SETTLE_S
 from minicloud.client_config.connection import VARIABLES, choose, with_connection
-from minicloud.client_config.inherited import HANDOVER_VARIABLE
+from minicloud.client_config.inherited import INHERITED_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.client_folders import Folder
 from tests.support.clients import CLIENTS, client_of
@@ -33,7 +33,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Folder:
     folder = Folder(tmp_path / "client")
     folder.list("a", "b")
     folder.write("token", "ours")
-    for name in (*VARIABLES, HANDOVER_VARIABLE):
+    for name in (*VARIABLES, INHERITED_VARIABLE):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("MINICLOUD_CLIENT", str(folder.path))
     return folder
@@ -333,14 +333,14 @@ def keep_calling(kv, is_done) -> None:
 def finished_proofs(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     """Make clients look for a new CA at each call. Return the files whose handshakes have ended."""
     finished = []
-    prove = ca_rotation.NewAuthority._prove
+    prove = ca_rotation.CaRotation._prove
 
     async def prove_and_record(self, server, found, unknown):
         await prove(self, server, found, unknown)
         finished.append(found)
 
     monkeypatch.setattr(ca_rotation, "LOOK_S", 0)
-    monkeypatch.setattr(ca_rotation.NewAuthority, "_prove", prove_and_record)
+    monkeypatch.setattr(ca_rotation.CaRotation, "_prove", prove_and_record)
     return finished
 
 

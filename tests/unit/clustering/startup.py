@@ -12,7 +12,7 @@ from twisted.web.http_headers import Headers
 
 from minicloud.client.requests import ClientRequest
 from minicloud.clustering.joining import JoinContext
-from minicloud.clustering.lifecycle import Participation
+from minicloud.clustering.lifecycle import ClusterLifecycle
 from minicloud.clustering.member_client import MemberClient
 from minicloud.common.addresses import Address
 from minicloud.config import Settings
@@ -159,11 +159,11 @@ class Startup:
             on_failed=self.failures.append,
         )
         self.links = FakeLinks()
-        self.participation = Participation(self.storage, self.node, self.context, self.failures.append, "a-process")
+        self.lifecycle = ClusterLifecycle(self.storage, self.node, self.context, self.failures.append, "a-process")
         return self
 
     def start(self) -> "Startup":
-        self.open().participation.start(self.links)
+        self.open().lifecycle.start(self.links)
         return self
 
     def advance(self, seconds: float, step: float = 0.05) -> None:

@@ -91,7 +91,7 @@ def test_the_next_start_completes_an_interrupted_bootstrap() -> None:
     for last_step in range(100):
         startup = bootstrapping().open()
         startup.stop_after(last_step)
-        startup.participation.start(startup.links)
+        startup.lifecycle.start(startup.links)
         if startup.storage.identity.cluster_id and last_step > 10:
             return
         again = bootstrapping(files=startup.files.crash(Random(last_step))).start()
@@ -104,7 +104,7 @@ def test_the_next_start_completes_an_interrupted_bootstrap() -> None:
 def test_a_node_that_crashed_while_it_created_a_cluster_can_still_join_another_one() -> None:
     startup = bootstrapping().open()
     startup.stop_after(2)  # The first entry is on disk, but not the id of the cluster.
-    startup.participation.start(startup.links)
+    startup.lifecycle.start(startup.links)
     again = bootstrapping(files=startup.files.kill())
     again.others.status, again.others.join = {B: LISTS_US}, {B: ADDED}
     again.start().advance(5)

@@ -90,7 +90,7 @@ def test_after_a_crash_at_any_step_the_next_start_finishes_the_work(backup) -> N
     for last_step in range(100):
         startup = bootstrapping(bootstrap_from=backup).open()
         startup.stop_after(last_step)
-        startup.participation.start(startup.links)
+        startup.lifecycle.start(startup.links)
         with suppress(MachineStopped):
             startup.advance(1)
         again = bootstrapping(files=startup.files.crash(Random(last_step)), bootstrap_from=backup).start()
@@ -141,7 +141,7 @@ def test_a_founder_that_lost_its_disk_does_not_restore_the_backup_when_it_restar
     startup = bootstrapping(bootstrap_from=backup)
     startup.others.status, startup.others.join = {B: LISTS_US}, {B: ADDED}
     startup.start().advance(2)
-    assert startup.participation.cluster_offered("theirs")
+    assert startup.lifecycle.cluster_offered("theirs")
     if has_first_entry:
         (founder,) = FIRST_ENTRY.configuration.members
         founders = Configuration((evolve(founder, instance_id="its-previous-instance"),), FORMAT)

@@ -68,7 +68,7 @@ def test_a_starting_only_voter_keeps_asking_its_learners():
 
 def test_one_claim_in_a_handshake_ends_the_links_and_pauses_the_node():
     startup = only_voter()
-    assert startup.participation.presence.check(CLAIMANT)
+    assert startup.lifecycle.clone_detector.check(CLAIMANT)
     assert startup.links.aborts == 1
     assert isinstance(startup.put(), NodeError)
     startup.advance(PAUSE_S, step=0.25)
@@ -79,7 +79,7 @@ def test_claims_must_outlast_three_of_the_longest_election_timeouts():
     startup = only_voter(election_timeout_ms=(1000, 3000))
     problems = []
     for _ in range(4):
-        startup.participation.presence.check(CLAIMANT)
+        startup.lifecycle.clone_detector.check(CLAIMANT)
         problems.append(problem_of(startup))
         startup.clock.advance(4)
     assert problems == ["maybe_copy", "maybe_copy", "maybe_copy", "two_clusters"]
@@ -89,16 +89,16 @@ def test_a_member_that_the_only_voter_has_removed_does_not_pause_it():
     startup = only_voter(learner("n2"))
     startup.node.remove("n2", False, 1.0)
     startup.advance(0.2)
-    startup.participation.local_peer(0).members_changed()
-    assert startup.participation.presence.check(CLAIMANT) == ""
+    startup.lifecycle.local_peer(0).members_changed()
+    assert startup.lifecycle.clone_detector.check(CLAIMANT) == ""
     assert isinstance(startup.put(), PutDone)
 
 
 def test_an_only_voter_that_lacks_acknowledged_entries_is_suspended_and_keeps_its_folder():
     startup = only_voter()
-    assert startup.participation.presence.check(FORMER_LEADER)
-    assert not startup.participation.presence.is_excluded
-    startup.participation.stop()
+    assert startup.lifecycle.clone_detector.check(FORMER_LEADER)
+    assert not startup.lifecycle.clone_detector.is_excluded
+    startup.lifecycle.stop()
     startup.node.stop()
     startup.storage.close()
     restarted = Startup(startup.files).start()
@@ -107,15 +107,15 @@ def test_an_only_voter_that_lacks_acknowledged_entries_is_suspended_and_keeps_it
 
 
 def test_one_of_several_voters_that_lacks_acknowledged_entries_is_excluded():
-    presence = member_with(voter("n2")).start().participation.presence
-    assert "old copy" in presence.check(FORMER_LEADER)
-    assert presence.is_excluded
+    clone_detector = member_with(voter("n2")).start().lifecycle.clone_detector
+    assert "old copy" in clone_detector.check(FORMER_LEADER)
+    assert clone_detector.is_excluded
 
 
 def test_a_duplicate_of_the_only_voter_refuses_every_peer():
-    presence = only_voter().participation.presence
-    presence.refused_as_copy("n2")
-    assert "is a copy" in presence.check(peer("n3"))
+    clone_detector = only_voter().lifecycle.clone_detector
+    clone_detector.refused_as_copy("n2")
+    assert "is a copy" in clone_detector.check(peer("n3"))
 
 
 def test_an_only_voter_stops_if_it_cannot_store_its_suspension():
@@ -124,14 +124,14 @@ def test_an_only_voter_stops_if_it_cannot_store_its_suspension():
 
     startup = only_voter()
     startup.files.before_step = fail
-    assert startup.participation.presence.check(FORMER_LEADER)
+    assert startup.lifecycle.clone_detector.check(FORMER_LEADER)
     assert startup.failures
 
 
 def test_a_node_without_a_leader_accepts_only_the_stranger_that_a_member_confirms():
     startup = member_with(voter("n2")).start()
     report_growth(startup, N2)
-    local = startup.participation.local_peer(0)
+    local = startup.lifecycle.local_peer(0)
     local.ask_witnesses(peer("n3"))
     local.ask_witnesses(peer("n4"))
     startup.advance(5)

@@ -45,14 +45,14 @@ def test_a_paused_node_asks_the_others_again_before_it_creates_a_cluster() -> No
 def test_a_node_without_data_joins_the_cluster_that_claims_it() -> None:
     startup = after_bootstrap(has_data=False)
     startup.others.status, startup.others.join = {A: LISTS_US}, {A: ADDED}
-    startup.participation.claimed("node2", "theirs")
+    startup.lifecycle.claimed("node2", "theirs")
     startup.advance(1)
     assert startup.storage.identity.cluster_id == ""
     assert startup.node.status().configuration.members == ()
     assert startup.node.status().term == 0
     assert startup.node.status().problem is None
     assert json.loads(startup.others.join_requests[-1].body)["instance_id"] == "an-instance"
-    assert startup.participation.cluster_offered("theirs")
+    assert startup.lifecycle.cluster_offered("theirs")
 
 
 def test_a_founder_that_lost_its_disk_does_not_leave_its_cluster_while_it_catches_up() -> None:
@@ -73,7 +73,7 @@ def test_a_node_with_data_that_another_cluster_claims_stops_serving_and_keeps_it
     startup = after_bootstrap(has_data=True)
     results: list[object] = []
     startup.node.propose(Put("pending", b"v"), 1.0).addErrback(lambda failure: results.append(failure.value))
-    startup.participation.claimed("node2", "theirs")
+    startup.lifecycle.claimed("node2", "theirs")
     assert isinstance(results[0], Suspended), "it arrived in the same reactor turn, and was not proposed yet"
     assert isinstance(startup.put(), Suspended)
     assert startup.storage.identity.cluster_id == "a-cluster"
@@ -102,7 +102,7 @@ def test_a_claimed_node_with_data_acknowledges_nothing_after_a_restart() -> None
 def suspended() -> Startup:
     """Return a node with data that has given way to a cluster. That cluster does not respond any more."""
     startup = after_bootstrap(has_data=True)
-    startup.participation.claimed("node2", "theirs", Claim(has_quorum=True))
+    startup.lifecycle.claimed("node2", "theirs", Claim(has_quorum=True))
     return startup
 
 
@@ -124,7 +124,7 @@ def test_a_dismissed_cluster_is_ignored_for_good() -> None:
     assert startup.put().created is False
     again = bootstrapping(files=startup.files.crash(Random(1)))
     again.others.status = {A: LISTS_US}
-    again.start().participation.claimed("node2", "theirs", Claim(has_quorum=True))
+    again.start().lifecycle.claimed("node2", "theirs", Claim(has_quorum=True))
     assert again.put().created is False
     assert not again.node.status().other_clusters
 
@@ -132,7 +132,7 @@ def test_a_dismissed_cluster_is_ignored_for_good() -> None:
 def test_a_suspension_on_a_full_disk_holds_and_is_saved_later() -> None:
     startup = after_bootstrap(has_data=True)
     startup.files.capacity = startup.files.used_bytes
-    startup.participation.claimed("node2", "theirs", Claim(has_quorum=True))
+    startup.lifecycle.claimed("node2", "theirs", Claim(has_quorum=True))
     with pytest.raises(Suspended, match="no room to write"):
         startup.node.dismiss("theirs")
     assert isinstance(startup.put(), Suspended)
@@ -168,7 +168,7 @@ def test_a_restarted_member_fails_if_join_url_names_another_cluster() -> None:
 def test_a_starting_node_reports_starting_and_not_stopping() -> None:
     startup = bootstrapping().open()
     assert isinstance(startup.put(), NodeStarting)
-    startup.participation.start(startup.links)
+    startup.lifecycle.start(startup.links)
     startup.node.stop()
     assert isinstance(startup.put(), NodeStopping)
 
@@ -178,7 +178,7 @@ def test_a_node_does_not_take_the_time_before_its_start_for_a_pause() -> None:
     startup = bootstrapping().open()
     startup.clock.rightNow += 10.0
     startup.node.check_age()
-    startup.participation.start(startup.links)
+    startup.lifecycle.start(startup.links)
     assert startup.node.is_running
     startup.node.check_age()
 
@@ -196,12 +196,12 @@ def test_a_claim_without_a_quorum_is_shown_and_checked_again() -> None:
     startup = after_bootstrap(has_data=True, join_url=(), bootstrap_expect=1)
     startup.node.join(JoinRequest("node2", "b:12", "b:2"), 1.0)
     startup.advance(1)
-    startup.participation.claimed("node9", "theirs")
+    startup.lifecycle.claimed("node9", "theirs")
     assert startup.put().created is False
     assert "node node9 is in cluster theirs" in startup.node.status().other_clusters["theirs"]
     startup.advance(FORGET_S + MAX_SETTLING_DELAY_S)
     assert not startup.node.status().other_clusters
-    startup.participation.claimed("node9", "theirs", Claim(has_quorum=True))
+    startup.lifecycle.claimed("node9", "theirs", Claim(has_quorum=True))
     assert isinstance(startup.put(), Suspended)
 
 

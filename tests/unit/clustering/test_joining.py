@@ -107,8 +107,8 @@ def test_stopping_cancels_the_attempt_to_join(response: object, captured_log) ->
     startup = Startup(join_url=(A,))
     startup.others.join = {A: response}
     startup.start()
-    startup.participation.stop()
-    startup.participation.stop()
+    startup.lifecycle.stop()
+    startup.lifecycle.stop()
     startup.advance(100)
     assert len(startup.others.join_attempts) == 1
     assert captured_log("minicloud.identity.participation") == []

@@ -8,7 +8,7 @@ import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 
-from minicloud.http.poller import Sockets, listen
+from minicloud.http.poller import SocketPoller, listen
 from tests.support.turns import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
@@ -34,8 +34,8 @@ def factory():
     return made
 
 
-def watched() -> list[Sockets]:
-    return [reader for reader in reactor.getReaders() if isinstance(reader, Sockets)]
+def watched() -> list[SocketPoller]:
+    return [reader for reader in reactor.getReaders() if isinstance(reader, SocketPoller)]
 
 
 async def read(client: socket.socket) -> bytes:

@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import CheckFailed
-from minicloud.node.writes.preconditions import LastCheck
+from minicloud.node.writes.preconditions import Precondition
 from tests.sim.stage import ELECTION_S, ask, elect, world_of
 
 
@@ -19,8 +19,8 @@ def put(leader, key, unless=None):
     def run():
         return None if leader.node.store.get(unless) is None else CheckFailed(unless, None)
 
-    check = LastCheck(run, read_keys=[unless], written_keys=[key]) if unless else None
-    return ask(leader, lambda: leader.node.propose(Put(key, b""), 10.0, last_check=check))
+    check = Precondition(run, read_keys=[unless], written_keys=[key]) if unless else None
+    return ask(leader, lambda: leader.node.propose(Put(key, b""), 10.0, precondition=check))
 
 
 def wait_for(leader, response):

@@ -19,7 +19,7 @@ from minicloud.kv.history.versions import UNATTRIBUTED
 from minicloud.kv.tokens import Token
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.errors import NodeError, NodeStopping, TokenGone
-from minicloud.node.writes.preconditions import LastCheck
+from minicloud.node.writes.preconditions import Precondition
 from minicloud.node.writes.revocations import ByToken, Revocations
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import RaftLog
@@ -115,10 +115,10 @@ class Leader:
         self.submit(Put("k", b"old"), self.by_token)
         self.run()
 
-    def submit(self, command, attribution=UNATTRIBUTED, timeout_s=5.0, last_check=None):
+    def submit(self, command, attribution=UNATTRIBUTED, timeout_s=5.0, precondition=None):
         """Return a list that gets the outcome."""
         outcomes = []
-        self.node.submit(command, timeout_s, outcomes.append, attribution, last_check)
+        self.node.submit(command, timeout_s, outcomes.append, attribution, precondition)
         return outcomes
 
     def run(self):
@@ -186,7 +186,7 @@ def test_a_command_that_has_waited_needs_no_tick_and_still_gets_its_last_check(m
     monkeypatch.setattr(leader.proposals, "fail_overdue", lambda: None)
     checked = []
     leader.submit(REMOVES_NOTHING)
-    leader.submit(WRITE, leader.by_token, last_check=LastCheck(lambda: checked.append(True), ["k"], ["k"]))
+    leader.submit(WRITE, leader.by_token, precondition=Precondition(lambda: checked.append(True), ["k"], ["k"]))
     leader.run()
     assert (checked, leader.node.store.get("k").value) == ([True], WRITE.value)
 

@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.task import Clock
 
 from minicloud.common.status import PaceDocument
-from minicloud.node.diagnostics.saturation import Pace
+from minicloud.node.diagnostics.saturation import SaturationMeter
 from minicloud.node.diagnostics.stalls import TimeMeters
 
 TICKS_PER_SECOND = 8
@@ -15,7 +15,7 @@ class MeasuredNode:
         self.clock = Clock()
         self._busy = Clock()
         meters = TimeMeters(busy_s=self._busy.seconds, queue_s=lambda: self._queue_s)
-        self.pace = Pace(meters, lambda: self._commit_s, self.clock.seconds)
+        self.meter = SaturationMeter(meters, lambda: self._commit_s, self.clock.seconds)
 
     def run(self, seconds, queued_ticks=0, busy_share=0.0, commit_s=0.0):
         """Return the document after that time. At ``queued_ticks`` of a second, work has waited 20 ms."""
@@ -24,8 +24,8 @@ class MeasuredNode:
             self._queue_s = 0.02 if tick % TICKS_PER_SECOND < queued_ticks else 0.0
             self.clock.advance(1 / TICKS_PER_SECOND)
             self._busy.advance(busy_share / TICKS_PER_SECOND)
-            self.pace.tick()
-        return self.pace.document()
+            self.meter.tick()
+        return self.meter.document()
 
 
 def test_a_time_counts_while_ten_of_the_last_fifteen_seconds_reach_it():
@@ -55,5 +55,5 @@ def test_the_seconds_before_a_pause_or_a_halt_are_not_reported():
     node = MeasuredNode()
     node.run(15, queued_ticks=8)
     node.clock.advance(6)
-    assert node.pace.document() is None
+    assert node.meter.document() is None
     assert node.run(1).queue_ms == 0

@@ -88,16 +88,16 @@ class Introducing:
 
 
 def test_both_sides_learn_the_others_process_and_link_with_a_version_that_names_none():
-    ours, theirs, _ = shake(dialler(presence=Introducing("one")), acceptor(presence=Introducing("other")))
+    ours, theirs, _ = shake(dialler(clone_detector=Introducing("one")), acceptor(clone_detector=Introducing("other")))
     assert (ours.remote.process_id, theirs.remote.process_id) == ("other", "one")
-    new, old = dialler(presence=Introducing("one")), acceptor()
+    new, old = dialler(clone_detector=Introducing("one")), acceptor()
     challenge = old.receive(replace(new.hello, introduction=None)).line  # it ignores the field
     assert isinstance(old.receive(new.receive(challenge).line), Complete)
 
 
 @pytest.mark.parametrize("change", [{"process_id": "x"}, {"addresses": None}, {"acknowledged": (3, 8, 5)}])
 def test_the_proofs_cover_the_introduction(change):
-    one, other = dialler(presence=Introducing("one")), acceptor(presence=Introducing("other"))
+    one, other = dialler(clone_detector=Introducing("one")), acceptor(clone_detector=Introducing("other"))
     challenge = other.receive(replace(one.hello, introduction=replace(one.hello.introduction, **change))).line
     assert one.receive(challenge).cause is Cause.WRONG_SECRET
 

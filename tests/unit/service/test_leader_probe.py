@@ -12,7 +12,7 @@ from minicloud.http.outgoing.sender import ClientResponse, NoResponse, NotSent
 from minicloud.node.conditions import Conditions, NodeCondition
 from minicloud.node.diagnostics.stalls import Stalls, TimeMeters
 from minicloud.raft.configuration import Configuration, Member
-from minicloud.service.leader_probe import CHECK_INTERVAL_S, LOOKUP_INTERVAL_S, RECHECK_S, LeaderReach
+from minicloud.service.leader_probe import CHECK_INTERVAL_S, LOOKUP_INTERVAL_S, RECHECK_S, LeaderProbe
 
 LEADER = Member("node1", "a:9011", "a:9001")
 
@@ -31,7 +31,7 @@ class ProbingFollower:
         stalls = Stalls(0.5, TimeMeters(), self.clock.seconds)
         stalls.check()
         self.node.stalled_s = stalls.total_since
-        self.reach = LeaderReach(self.node, self, self.clock, "http", self.looked_up.append)
+        self.reach = LeaderProbe(self.node, self, self.clock, "http", self.looked_up.append)
         self.tasks = NamedTasks()
         self.tasks.begin("reach", self.reach.run)
         self.advance(CHECK_INTERVAL_S)

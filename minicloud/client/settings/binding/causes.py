@@ -46,7 +46,9 @@ def _record(slot: Slot, error: BaseException) -> None:
     if pydantic is not None and isinstance(error, pydantic.ValidationError):
         # A default factory, such as an inner BaseSettings, raises an error about its own class.
         unset = [each for each in slot.all_slots() if each.label and not each.entries]
-        default = next((each for each in unset if each.shape.name == error.title != slot.shape.name), None)
+        default = next(
+            (each for each in unset if each.declared_type.name == error.title != slot.declared_type.name), None
+        )
         for detail in error.errors():
             _record_detail(default or slot, detail)
     elif _is_error_of_source(error):
@@ -66,9 +68,9 @@ def _record_detail(start: Slot, detail: Mapping[str, Any]) -> None:
     code = detail["type"] if "url" in detail else "refused"
     name = str(detail["loc"][-1]) if detail["loc"] else ""
     is_type_error = _TYPE_ERROR_CODES.fullmatch(code) is not None
-    if code == "extra_forbidden" and slot.shape.options is not None:  # We pass only fields.
+    if code == "extra_forbidden" and slot.declared_type.options is not None:  # We pass only fields.
         shown = f"the name {name!r}" if _PLAIN_NAME.fullmatch(name) else "a name"
-        text = f"{slot.shape.name} forbids {shown} in its own .env file. Remove it there, or set extra='ignore'"
+        text = f"{slot.declared_type.name} forbids {shown} in its own .env file. Remove it there, or set extra='ignore'"
         slot.faults.append(Fault((), text, code))
     elif _is_error_of_source(detail.get("ctx", {}).get("error")):
         _refuse_own_source(slot)
@@ -86,18 +88,20 @@ def _is_error_of_source(error: object) -> bool:
 
 
 def _refuse_own_source(slot: Slot) -> None:
-    text = f"{slot.shape.name} cannot read one of its own sources, such as a variable or its .env file"
+    text = f"{slot.declared_type.name} cannot read one of its own sources, such as a variable or its .env file"
     slot.faults.append(Fault((), text, "own_source"))
 
 
 def _refuse_unset(slot: Slot, code: str, name: str) -> None:
     """Record the fault of a field that no key sets. ``name`` ends the location of the error."""
-    lacking = [(each, shape) for each, shape in slot.shape.fields if name in (each.name, *each.aliases)]
+    lacking = [
+        (each, declared_type) for each, declared_type in slot.declared_type.fields if name in (each.name, *each.aliases)
+    ]
     if code != "missing":
         slot.refuse(f"no key sets {slot.label}, and its default or its variable is invalid", code)
-    elif lacking and slot.shape.options is not None:
-        each, shape = lacking[0]
-        slot.inner[each.name] = slot.for_field(each, shape, [])
+    elif lacking and slot.declared_type.options is not None:
+        each, declared_type = lacking[0]
+        slot.inner[each.name] = slot.for_field(each, declared_type, [])
         slot.of_field(each).refuse_as_missing()
     else:
         slot.refuse_as_missing()
@@ -105,18 +109,18 @@ def _refuse_unset(slot: Slot, code: str, name: str) -> None:
 
 def _refuse_by_check(slot: Slot, code: str, *, is_type_error: bool) -> None:
     if code in ("enum", "literal_error"):
-        text = f"expected {slot.shape.description}"
+        text = f"expected {slot.declared_type.description}"
     else:
-        functions = " or ".join(_failed_functions(slot)) if slot.shape.form is Form.MODEL else ""
-        text = f"a check of this {slot.shape.name} has failed" + (f" in {functions}" if functions else "")
+        functions = " or ".join(_failed_functions(slot)) if slot.declared_type.form is Form.MODEL else ""
+        text = f"a check of this {slot.declared_type.name} has failed" + (f" in {functions}" if functions else "")
     slot.refuse(text, code, is_type_error=is_type_error)
 
 
 def _refused_by_attrs(slot: Slot) -> Iterator[Slot]:
     """Run the validators of attrs one by one, because their errors do not tell the field."""
-    if slot.shape.form is not Form.MODEL or not attrs.has(slot.shape.kind):
+    if slot.declared_type.form is not Form.MODEL or not attrs.has(slot.declared_type.kind):
         return
-    for each in attrs.fields(slot.shape.kind):
+    for each in attrs.fields(slot.declared_type.kind):
         inner = slot.inner.get(each.name)
         if inner is not None and inner.entries and each.validator and not each.converter:
             try:
@@ -132,7 +136,7 @@ def _refused_by_attrs(slot: Slot) -> Iterator[Slot]:
 
 def _failed_functions(slot: Slot) -> list[str]:
     """Return the names of the model's own functions that may have raised the error."""
-    model = slot.shape.kind
+    model = slot.declared_type.kind
     post_init = [name for name in _POST_INIT_METHODS if _is_programs_function(getattr(model, name, None))]
     if is_pydantic(model):
         return _failed_in_pydantic(model, slot.value, post_init) if isinstance(slot.value, dict) else []

@@ -25,7 +25,7 @@ from minicloud.client.settings.binding.fields import ModelField, set_argument
 from minicloud.client.settings.binding.generated import Generated
 from minicloud.client.settings.binding.hints import hints_for_json, hints_for_keys
 from minicloud.client.settings.binding.matching import Entry, match_fields, match_item
-from minicloud.client.settings.binding.model_types import Form, Shape, narrowed_to_default
+from minicloud.client.settings.binding.model_types import DeclaredType, Form, narrowed_to_default
 from minicloud.client.settings.binding.names import Selection, entries_of
 from minicloud.client.settings.binding.nesting import nested_fields
 from minicloud.client.settings.binding.scalars import is_utf8, read_scalar, untyped
@@ -51,7 +51,7 @@ class Conversion:
 
 
 def convert(
-    model: Shape,
+    model: DeclaredType,
     values: Mapping[str, Mapping[str, bytes]],
     may_be_empty: Collection[str] = (),
     *,
@@ -65,7 +65,10 @@ def convert(
 
 
 def _convert(
-    model: Shape, values: Mapping[str, Mapping[str, bytes]], may_be_empty: Collection[str], generated: Generated | None
+    model: DeclaredType,
+    values: Mapping[str, Mapping[str, bytes]],
+    may_be_empty: Collection[str],
+    generated: Generated | None,
 ) -> Conversion:
     entries = entries_of(values)
     selection = Selection(model, entries)
@@ -109,28 +112,28 @@ def _fill(slot: Slot) -> Slot:
     _drop_overridden(slot)
     if slot.faults:
         return slot
-    shape = slot.shape
-    if slot.entries and _means_none(shape, slot.entries[-1]):
+    declared_type = slot.declared_type
+    if slot.entries and _means_none(declared_type, slot.entries[-1]):
         slot.source = ("none",)
         return slot
-    slot.is_for_validator |= shape.parses_text
-    if slot.entries and (member := _named_member(shape, slot.entries[-1])) is not None:
+    slot.is_for_validator |= declared_type.parses_text
+    if slot.entries and (member := _named_member(declared_type, slot.entries[-1])) is not None:
         slot.value = slot.source = member
     elif validators.stays_unconverted(slot):
         slot.value = validators.unconverted_value(slot)
         slot.source = ("unconverted", repr(slot.value))
         slot.attempt.unconverted[slot.field_path] = None
-    elif shape.form is Form.UNION:
+    elif declared_type.form is Form.UNION:
         slot = _fill_union(slot)
-    elif shape.can_be_folder and all(_is_folder(shape, entry) for entry in slot.entries):
-        fill_folder = _fill_model if shape.form is Form.MODEL else _fill_dict
+    elif declared_type.can_be_folder and all(_is_folder(declared_type, entry) for entry in slot.entries):
+        fill_folder = _fill_model if declared_type.form is Form.MODEL else _fill_dict
         fill_folder(slot)
     else:
         _fill_from_value(slot, slot.entries[-1])
     if slot.is_for_validator and [fault.code for fault in slot.faults] in (["invalid"], ["empty"]):
         slot.suspended_fault = slot.faults.pop()  # A validator may understand the text, such as "a,b".
         slot.value = slot.source = untyped(slot.entries[-1].value)
-    for check in shape.checks:
+    for check in declared_type.checks:
         build(slot, check, slot.value)
     return slot
 
@@ -140,8 +143,8 @@ def _fill(slot: Slot) -> Slot:
 
 def _drop_overridden(slot: Slot) -> None:
     """Keep the entries that count. Folders merge across layers, and any other value replaces."""
-    shape = slot.shape
-    if not shape.can_be_folder and any(entry.rest is None for entry in slot.entries):
+    declared_type = slot.declared_type
+    if not declared_type.can_be_folder and any(entry.rest is None for entry in slot.entries):
         # Beside "port", "port/comment" is only an unknown key.
         slot.left_over += [entry for entry in slot.entries if entry.rest is not None]
         slot.entries = [entry for entry in slot.entries if entry.rest is None]
@@ -149,17 +152,17 @@ def _drop_overridden(slot: Slot) -> None:
     for _layer, group in groupby(slot.entries, lambda entry: entry.layer):
         entries = list(group)
         whole = [entry for entry in entries if entry.rest is None]
-        is_folder = all(_is_folder(shape, entry) for entry in entries)
+        is_folder = all(_is_folder(declared_type, entry) for entry in entries)
         if len(whole) > 1 or (len(entries) > 1 and not is_folder):
-            slot.refuse(f"the same {shape.name} is set more than once", "duplicate", entries)
-        merges = is_folder and kept and _is_folder(shape, kept[-1])
+            slot.refuse(f"the same {declared_type.name} is set more than once", "duplicate", entries)
+        merges = is_folder and kept and _is_folder(declared_type, kept[-1])
         kept = kept + entries if merges else entries
     slot.entries = kept
 
 
-def _is_folder(shape: Shape, entry: Entry) -> bool:
+def _is_folder(declared_type: DeclaredType, entry: Entry) -> bool:
     """Return whether the entry sets parts of the value, by its name or as an object in JSON."""
-    return entry.rest is not None or (shape.can_be_folder and isinstance(entry.parsed(), dict))
+    return entry.rest is not None or (declared_type.can_be_folder and isinstance(entry.parsed(), dict))
 
 
 def _parts_of(slot: Slot) -> Iterator[Entry]:
@@ -174,60 +177,60 @@ def _parts_of(slot: Slot) -> Iterator[Entry]:
 # Single values
 
 
-def _means_none(shape: Shape, entry: Entry) -> bool:
-    if entry.rest is not None or not shape.allows_none:
+def _means_none(declared_type: DeclaredType, entry: Entry) -> bool:
+    if entry.rest is not None or not declared_type.allows_none:
         return False
     if entry.options is not None and not entry.is_in_json and entry.value == entry.options.none_text:
         return True
-    if entry.is_in_json and shape.takes_any_text:  # Unlike a key, JSON can tell "" from null.
+    if entry.is_in_json and declared_type.takes_any_text:  # Unlike a key, JSON can tell "" from null.
         return entry.value is None
-    return entry.value in ("", None) or (shape.form is Form.UNION and entry.parsed() is None)
+    return entry.value in ("", None) or (declared_type.form is Form.UNION and entry.parsed() is None)
 
 
-def _named_member(shape: Shape, entry: Entry) -> Enum | None:
+def _named_member(declared_type: DeclaredType, entry: Entry) -> Enum | None:
     """Return the member of an enum that the entry names, if ``env_parse_enums`` is set."""
     if entry.rest is not None or entry.options is None or not entry.options.parses_enums:
         return None
-    if isinstance(shape.kind, type) and issubclass(shape.kind, Enum) and isinstance(entry.value, str):
-        return shape.kind.__members__.get(entry.value)
+    if isinstance(declared_type.kind, type) and issubclass(declared_type.kind, Enum) and isinstance(entry.value, str):
+        return declared_type.kind.__members__.get(entry.value)
     return None
 
 
 def _fill_from_value(slot: Slot, entry: Entry) -> None:
-    shape = slot.shape
+    declared_type = slot.declared_type
     if entry.rest is not None:
         _refuse_value(slot)
         return
-    if shape.form in (Form.LIST, Form.TUPLE) and isinstance(items := entry.parsed(), list):
+    if declared_type.form in (Form.LIST, Form.TUPLE) and isinstance(items := entry.parsed(), list):
         _fill_list(slot, [entry.part(item) for item in items])
         return
     text = json.dumps(entry.value) if isinstance(entry.value, bool) else entry.value
     try:
-        if shape.form is Form.ANY:
+        if declared_type.form is Form.ANY:
             slot.value = untyped(entry.parsed())
-        elif shape.form is Form.SCALAR and isinstance(text, str):
-            slot.value = read_scalar(shape, str(text))
+        elif declared_type.form is Form.SCALAR and isinstance(text, str):
+            slot.value = read_scalar(declared_type, str(text))
         else:
             _refuse_value(slot)
     except REFUSALS:
         _refuse_value(slot)
     # "on" instead of "true" is no change. Other types may hide their contents from ``repr``.
-    has_exact_repr = shape.form is Form.ANY or type(slot.value) in (bool, int, float)
-    slot.source = (shape.kind, repr(slot.value) if has_exact_repr else text)
+    has_exact_repr = declared_type.form is Form.ANY or type(slot.value) in (bool, int, float)
+    slot.source = (declared_type.kind, repr(slot.value) if has_exact_repr else text)
 
 
 def _refuse_value(slot: Slot) -> None:
     entry = slot.entries[-1]
-    expected = f"expected {slot.shape.description}"
+    expected = f"expected {slot.declared_type.description}"
     if entry.rest is not None:
         slot.refuse(f"{expected}, not a folder", "folder")
     elif entry.value in ("", None):
         slot.refuse(f"{expected}, not an empty value", "empty")
     elif isinstance(entry.value, str) and not is_utf8(entry.value):
         slot.refuse(f"{expected}, in UTF-8", "not_utf8")
-    elif slot.shape.form in (Form.LIST, Form.TUPLE):
+    elif slot.declared_type.form in (Form.LIST, Form.TUPLE):
         slot.refuse(f"{expected}, as a list in JSON", "invalid")
-    elif slot.shape.form in (Form.DICT, Form.MODEL):
+    elif slot.declared_type.form in (Form.DICT, Form.MODEL):
         slot.refuse(f"{expected}, as a folder or an object in JSON", "invalid")
     else:
         slot.refuse(f"{expected} inside the JSON" if entry.is_in_json else expected, "invalid")
@@ -239,16 +242,16 @@ def _refuse_value(slot: Slot) -> None:
 def _fill_union(slot: Slot) -> Slot:
     """Try each member of a union, and return the slot of the one that fits best."""
     entry = slot.entries[-1]
-    if _is_folder(slot.shape, entry) and slot.shape.can_be_folder:
-        tries = [_fill(slot.for_member(member)) for member in slot.shape.members if member.can_be_folder]
+    if _is_folder(slot.declared_type, entry) and slot.declared_type.can_be_folder:
+        tries = [_fill(slot.for_member(member)) for member in slot.declared_type.members if member.can_be_folder]
         best = min(tries, key=_misfit)
-        has_tag = any(shape.is_tag for _field, shape in best.shape.fields)
-        if isinstance(best.value, dict) and hasattr(best.shape.kind, "model_validate") and not has_tag:
+        has_tag = any(declared_type.is_tag for _field, declared_type in best.declared_type.fields)
+        if isinstance(best.value, dict) and hasattr(best.declared_type.kind, "model_validate") and not has_tag:
             # If pydantic got the dict, it might choose another member, and drop some keys.
-            build(best, best.shape.kind.model_validate, best.value, strict=False)
+            build(best, best.declared_type.kind.model_validate, best.value, strict=False)
         return best
     json_value = untyped(entry.parsed())
-    for member in sorted(slot.shape.members, key=lambda member: _distance(member, json_value)):
+    for member in sorted(slot.declared_type.members, key=lambda member: _distance(member, json_value)):
         tried = _fill(slot.for_member(member))
         if not tried.all_faults():
             return tried
@@ -261,14 +264,14 @@ def _misfit(tried: Slot) -> tuple[int, ...]:
 
     Faults come later, or a typo would silently choose a model that ignores the mistyped key.
     """
-    wrong_tags = sum(bool(slot.faults) for slot in tried.inner.values() if slot.entries and slot.shape.is_tag)
+    wrong_tags = sum(bool(slot.faults) for slot in tried.inner.values() if slot.entries and slot.declared_type.is_tag)
     unset = {name for name, slot in tried.inner.items() if not slot.entries}
-    missing = sum(each.is_required and each.name in unset for each, _shape in tried.shape.fields)
-    is_default = type(tried.default) is tried.shape.kind
+    missing = sum(each.is_required and each.name in unset for each, _declared_type in tried.declared_type.fields)
+    is_default = type(tried.default) is tried.declared_type.kind
     return wrong_tags, len(tried.all_left_over()), not is_default, missing, len(tried.all_faults())
 
 
-def _distance(member: Shape, json_value: object) -> int:
+def _distance(member: DeclaredType, json_value: object) -> int:
     """Rank the members of a union: the type of the JSON value, a similar type, text, any other."""
     if member.kind is type(json_value):
         return 0
@@ -283,13 +286,13 @@ def _distance(member: Shape, json_value: object) -> int:
 
 
 def _fill_list(slot: Slot, items: Sequence[Entry]) -> None:
-    shape = slot.shape
-    item_shapes = shape.members if shape.form is Form.TUPLE else [shape.members[0]] * len(items)
-    if len(item_shapes) != len(items):
-        slot.refuse(f"expected {shape.name}, with {len(item_shapes)} items", "length")
+    declared_type = slot.declared_type
+    item_types = declared_type.members if declared_type.form is Form.TUPLE else [declared_type.members[0]] * len(items)
+    if len(item_types) != len(items):
+        slot.refuse(f"expected {declared_type.name}, with {len(item_types)} items", "length")
         return
-    for position, (item_shape, item) in enumerate(zip(item_shapes, items, strict=True)):
-        inner = slot.for_item(position, item_shape, [item], item.key)
+    for position, (item_type, item) in enumerate(zip(item_types, items, strict=True)):
+        inner = slot.for_item(position, item_type, [item], item.key)
         inner.generated = None
         slot.inner[position] = _fill(inner)
     values = [inner.value for inner in slot.inner.values()]
@@ -297,40 +300,40 @@ def _fill_list(slot: Slot, items: Sequence[Entry]) -> None:
     if slot.may_stay_unconverted:
         slot.value = values
         slot.attempt.unconverted[slot.field_path] = None
-    elif shape.is_left_to_pydantic and not all(isinstance(value, Hashable) for value in values):
-        slot.value = tuple(values) if shape.kind is tuple else values  # Its models are still dicts.
-    elif inspect.isabstract(shape.kind):
-        build(slot, set if issubclass(shape.kind, Set) else list, values)
-    elif shape.form is Form.TUPLE and shape.kind is not tuple:  # a NamedTuple
-        build(slot, shape.kind, *values)
+    elif declared_type.is_left_to_pydantic and not all(isinstance(value, Hashable) for value in values):
+        slot.value = tuple(values) if declared_type.kind is tuple else values  # Its models are still dicts.
+    elif inspect.isabstract(declared_type.kind):
+        build(slot, set if issubclass(declared_type.kind, Set) else list, values)
+    elif declared_type.form is Form.TUPLE and declared_type.kind is not tuple:  # a NamedTuple
+        build(slot, declared_type.kind, *values)
     else:
-        build(slot, shape.kind, values)
+        build(slot, declared_type.kind, values)
 
 
 def _fill_dict(slot: Slot) -> None:
-    shape = slot.shape.as_dict
-    name_shape, item_shape = shape.members
+    declared_type = slot.declared_type.as_dict
+    name_type, item_type = declared_type.members
     for entry in _parts_of(slot):
-        text, item = match_item(shape, entry)
-        name = _fill(slot.for_item(text, name_shape, [entry.part(text)], entry.key))
+        text, item = match_item(declared_type, entry)
+        name = _fill(slot.for_item(text, name_type, [entry.part(text)], entry.key))
         if name.all_faults():
-            slot.refuse(f"expected {name_shape.description} as a name in {shape.name}", "invalid_name", [entry])
+            slot.refuse(f"expected {name_type.description} as a name in {declared_type.name}", "invalid_name", [entry])
             continue
         usual_key = entry.key if entry.is_in_json else slot.key_of(text)
-        slot.inner.setdefault(name.value, slot.for_item(name.value, item_shape, [], usual_key)).entries.append(item)
+        slot.inner.setdefault(name.value, slot.for_item(name.value, item_type, [], usual_key)).entries.append(item)
     slot.inner = {name: _fill(inner) for name, inner in slot.inner.items()}
     values = {name: inner.value for name, inner in slot.inner.items()}
     slot.source = dict
-    if shape.is_left_to_pydantic or inspect.isabstract(shape.kind):
+    if declared_type.is_left_to_pydantic or inspect.isabstract(declared_type.kind):
         slot.value = values
-    elif shape.kind is defaultdict:
+    elif declared_type.kind is defaultdict:
         slot.value = defaultdict(getattr(slot.default, "default_factory", None), values)
     else:
-        build(slot, shape.kind, values)
+        build(slot, declared_type.kind, values)
 
 
 def _fill_model(slot: Slot) -> None:
-    model = slot.shape
+    model = slot.declared_type
     if defaults.ignores_arguments(model):
         slot.refuse(f"{model.name}.settings_customise_sources must return init_settings, too", "ignored")
     entries_by_field = _assign_to_fields(slot)
@@ -341,12 +344,12 @@ def _fill_model(slot: Slot) -> None:
     environment = [*outer_environment, *defaults.environment_of(model)]
     arguments: dict[str, Any] = {}
     kept_defaults: dict[str, Any] = {}
-    for each, shape in model.fields:
-        inner = slot.for_field(each, shape, entries_by_field[each.name])
+    for each, declared_type in model.fields:
+        inner = slot.for_field(each, declared_type, entries_by_field[each.name])
         inner.environment = defaults.environment_of_field(environment, each)
         if inner.entries:
             inner.default = inherited[each.name] if each.name in inherited else _default_of(inner, each)
-            inner.shape = narrowed_to_default(shape, inner.default)
+            inner.declared_type = narrowed_to_default(declared_type, inner.default)
             inner = _fill(inner)
             set_argument(arguments, each.argument, inner.value)
         elif each.name not in inherited and (kept := _kept_default(slot, inner, each)) is not None:
@@ -354,11 +357,15 @@ def _fill_model(slot: Slot) -> None:
         elif each.name in left_to_class or defaults.environment_of_field(outer_environment, each):
             pass  # The model or an enclosing BaseSettings fills this field.
         elif each.name in converted_again:
-            inner.refuse(f"expected {shape.name}, because {model.name} would convert its default twice", "missing")
+            inner.refuse(
+                f"expected {declared_type.name}, because {model.name} would convert its default twice", "missing"
+            )
         elif each.name in inherited:
             set_argument(arguments, each.argument, inherited[each.name])
         elif slot.default is defaults.UNKNOWN_DEFAULT:
-            inner.refuse(f"expected {shape.name}, because the default {model.name} cannot be computed", "missing")
+            inner.refuse(
+                f"expected {declared_type.name}, because the default {model.name} cannot be computed", "missing"
+            )
         elif each.is_required and not model.is_left_to_pydantic:  # pydantic may find it elsewhere.
             inner.refuse_as_missing()
         slot.inner[each.name] = inner
@@ -366,15 +373,15 @@ def _fill_model(slot: Slot) -> None:
 
 
 def _build_model(slot: Slot, arguments: dict[str, Any], kept_defaults: Mapping[str, Any]) -> None:
-    kept_names = kept_defaults.keys() - defaults.fields_set_by_own_code(slot.shape, arguments, kept_defaults)
-    for each, _shape in slot.shape.fields:
+    kept_names = kept_defaults.keys() - defaults.fields_set_by_own_code(slot.declared_type, arguments, kept_defaults)
+    for each, _declared_type in slot.declared_type.fields:
         if each.name in kept_names:
             set_argument(arguments, each.argument, kept_defaults[each.name])
-    slot.source = slot.shape.kind
-    if slot.shape.is_left_to_pydantic:
+    slot.source = slot.declared_type.kind
+    if slot.declared_type.is_left_to_pydantic:
         slot.value = arguments
     else:
-        build(slot, slot.shape.kind, **arguments)
+        build(slot, slot.declared_type.kind, **arguments)
 
 
 def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
@@ -382,7 +389,7 @@ def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
     all_matches = []
     preferred: dict[tuple[str, int], int] = {}
     for entry in _parts_of(slot):
-        matches = match_fields(slot.shape, entry)
+        matches = match_fields(slot.declared_type, entry)
         all_matches.append(matches)
         if not matches:
             slot.left_over.append(entry)
@@ -403,17 +410,19 @@ def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
 
 def _default_of(slot: Slot, each: ModelField) -> Any:
     """Return the default of a field, of which keys may set a part."""
-    kept = _generated_default(slot, each) if slot.shape.can_be_folder else None
-    return defaults.default_of(each, slot.shape) if kept is None else kept
+    kept = _generated_default(slot, each) if slot.declared_type.can_be_folder else None
+    return defaults.default_of(each, slot.declared_type) if kept is None else kept
 
 
 def _generated_default(slot: Slot, each: ModelField) -> Any:
-    return None if slot.generated is None else slot.generated.default_at(slot.path, each, slot.shape)
+    return None if slot.generated is None else slot.generated.default_at(slot.path, each, slot.declared_type)
 
 
 def _kept_default(model: Slot, slot: Slot, each: ModelField) -> Any:
     """Return the argument that keeps the random default of an unset field, or else None."""
-    is_made_by_class = slot.shape.form is Form.MODEL and (each.default_factory is slot.shape.kind or slot.environment)
+    is_made_by_class = slot.declared_type.form is Form.MODEL and (
+        each.default_factory is slot.declared_type.kind or slot.environment
+    )
     kept = _with_kept_defaults(slot) if is_made_by_class else _kept_value(model, slot, each)
     if kept is not None and each.is_checked and not each.is_default_treated_as_argument:
         slot.attempt.has_kept_checked_default = True
@@ -423,9 +432,9 @@ def _kept_default(model: Slot, slot: Slot, each: ModelField) -> Any:
 
 def _kept_value(model: Slot, slot: Slot, each: ModelField) -> Any:
     kept = _generated_default(slot, each)
-    if kept is None or defaults.is_set_by([*model.environment, *defaults.sources_of(model.shape)], each):
+    if kept is None or defaults.is_set_by([*model.environment, *defaults.sources_of(model.declared_type)], each):
         return None  # An argument would override the variable.
-    if isinstance(model.default, model.shape.kind) and not each.is_checked:
+    if isinstance(model.default, model.declared_type.kind) and not each.is_checked:
         return getattr(model.default, each.name)  # The program had this value before a key set a part.
     return kept
 
@@ -433,8 +442,10 @@ def _kept_value(model: Slot, slot: Slot, each: ModelField) -> Any:
 def _with_kept_defaults(slot: Slot) -> Any:
     """Return a model that no key sets, if it has a random default at some depth, or else None."""
     # BaseSettings merges its variables only into a dict.
-    can_merge = all(slot.shape.is_left_to_pydantic and isinstance(part, dict) for part in slot.environment)
+    can_merge = all(slot.declared_type.is_left_to_pydantic and isinstance(part, dict) for part in slot.environment)
     if slot.generated is None or not can_merge:
         return None
-    is_random = any(slot.generated.is_random(nested.field, nested.shape) for nested in nested_fields(slot.shape))
+    is_random = any(
+        slot.generated.is_random(nested.field, nested.declared_type) for nested in nested_fields(slot.declared_type)
+    )
     return _fill(slot).value if is_random else None

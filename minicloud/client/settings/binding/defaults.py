@@ -16,7 +16,7 @@ from typing_extensions import is_typeddict
 
 from minicloud.client.settings.binding.faults import REFUSALS
 from minicloud.client.settings.binding.fields import ModelField, is_pydantic, set_argument
-from minicloud.client.settings.binding.model_types import Shape
+from minicloud.client.settings.binding.model_types import DeclaredType
 
 UNKNOWN_DEFAULT = object()
 """Stands for a default model that we cannot compute, because its factory needs the other fields.
@@ -24,9 +24,9 @@ The keys must then set all of that model's fields.
 """
 
 
-def default_of(each: ModelField, shape: Shape) -> Any:
+def default_of(each: ModelField, declared_type: DeclaredType) -> Any:
     """Return a field's default, if keys may set a part of it."""
-    if each.default_factory is None or each.default_factory is shape.kind or not shape.can_be_folder:
+    if each.default_factory is None or each.default_factory is declared_type.kind or not declared_type.can_be_folder:
         return each.default
     try:
         return each.default_factory()
@@ -34,23 +34,23 @@ def default_of(each: ModelField, shape: Shape) -> Any:
         return UNKNOWN_DEFAULT
 
 
-def fields_of_default(model: Shape, default: Any) -> Mapping[str, Any]:
+def fields_of_default(model: DeclaredType, default: Any) -> Mapping[str, Any]:
     """Return the fields that keys need not set, thanks to a default such as ``Db(host="db1")``."""
     if isinstance(default, dict):
         return default
     if is_typeddict(model.kind) or not isinstance(default, model.kind):
         return {}
-    names = [each.name for each, _shape in model.fields if hasattr(default, each.name)]
+    names = [each.name for each, _declared_type in model.fields if hasattr(default, each.name)]
     # pydantic would validate the class's own defaults if we passed them, which it usually does not.
     given_names = getattr(default, "model_fields_set", names)
-    tags = [each.name for each, shape in model.fields if shape.is_tag]
+    tags = [each.name for each, declared_type in model.fields if declared_type.is_tag]
     return {name: getattr(default, name) for name in names if name in given_names or name in tags}
 
 
 # Conversions that must not run twice
 
 
-def fields_converted_again(model: Shape, default: Any) -> set[str]:
+def fields_converted_again(model: DeclaredType, default: Any) -> set[str]:
     """Return the fields of a default model that would change if we passed them to its class again.
 
     For example, a validator that quotes a password would turn ``p%40ss`` into ``p%2540ss``.
@@ -67,15 +67,15 @@ def fields_converted_again(model: Shape, default: Any) -> set[str]:
         return set()
 
 
-def fields_left_to_class(model: Shape, default: Any) -> set[str]:
+def fields_left_to_class(model: DeclaredType, default: Any) -> set[str]:
     """Return the fields of a default model that get the same values if we do not pass them.
 
     If the class computes such a field, like a URL from the host, the field then follows the keys.
     """
     values = fields_of_default(model, default)
     left: set[str] = set()
-    for each, shape in model.fields:
-        if each.name in values and not shape.is_tag:  # pydantic needs the tag to choose the class.
+    for each, declared_type in model.fields:
+        if each.name in values and not declared_type.is_tag:  # pydantic needs the tag to choose the class.
             tried = left | {each.name}
             with suppress(*REFUSALS):
                 rebuilt = _build(model, {name: value for name, value in values.items() if name not in tried})
@@ -84,7 +84,7 @@ def fields_left_to_class(model: Shape, default: Any) -> set[str]:
     return left
 
 
-def fields_set_by_own_code(model: Shape, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
+def fields_set_by_own_code(model: DeclaredType, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
     """Return the random fields of a pydantic model that get a fixed value if we do not pass them.
 
     Its own ``__init__`` or a "before" validator may fill in a signing key from a vault.
@@ -99,9 +99,9 @@ def fields_set_by_own_code(model: Shape, arguments: Mapping[str, Any], names: Co
         return set()
 
 
-def _build(model: Shape, values: Mapping[str, Any]) -> Any:
+def _build(model: DeclaredType, values: Mapping[str, Any]) -> Any:
     arguments: dict[str, Any] = {}
-    for each, _shape in model.fields:
+    for each, _declared_type in model.fields:
         if each.name in values:
             value = values[each.name]
             # The constructor may change a collection in place.
@@ -112,27 +112,27 @@ def _build(model: Shape, values: Mapping[str, Any]) -> Any:
 # BaseSettings
 
 
-def sources_of(shape: Shape) -> list[Any]:
+def sources_of(declared_type: DeclaredType) -> list[Any]:
     """Return what a BaseSettings finds by itself, with one dict for each of its sources.
 
     Its arguments override these sources. So we must not pass a default for a field that they set.
     """
     try:
-        _arguments, sources = _chosen_sources(shape.kind)
+        _arguments, sources = _chosen_sources(declared_type.kind)
         return [source() for source in sources]
     except REFUSALS:  # The model's constructor meets the same error.
         return []
 
 
-def environment_of(shape: Shape) -> list[Any]:
+def environment_of(declared_type: DeclaredType) -> list[Any]:
     """Return ``sources_of`` a model, if they matter for an inner model. A source may be slow."""
-    return sources_of(shape) if any(inner.can_be_folder for _each, inner in shape.fields) else []
+    return sources_of(declared_type) if any(inner.can_be_folder for _each, inner in declared_type.fields) else []
 
 
-def ignores_arguments(shape: Shape) -> bool:
+def ignores_arguments(declared_type: DeclaredType) -> bool:
     """Return whether this is a BaseSettings that would drop our values, and read only other sources."""
     try:
-        arguments, sources = _chosen_sources(shape.kind)
+        arguments, sources = _chosen_sources(declared_type.kind)
     except REFUSALS:  # The model's constructor meets the same error.
         return False
     return arguments is not None and arguments not in sources

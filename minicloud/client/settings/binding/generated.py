@@ -13,7 +13,7 @@ from uuid import UUID
 
 from minicloud.client.settings.binding.faults import REFUSALS
 from minicloud.client.settings.binding.fields import ModelField
-from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.scalars import is_text_type
 
 
@@ -25,60 +25,60 @@ class Generated:
         self._is_random: dict[object, bool] = {}
         """For each factory that has been tried."""
 
-    def is_random(self, each: ModelField, shape: Shape) -> bool:
+    def is_random(self, each: ModelField, declared_type: DeclaredType) -> bool:
         """Return whether a field has a factory whose result is kept."""
-        if each.default_factory is None or each.default_factory is shape.kind:
+        if each.default_factory is None or each.default_factory is declared_type.kind:
             return False
-        identity = (id(each.default_factory), each.name, shape.name)  # A factory may be unhashable.
+        identity = (id(each.default_factory), each.name, declared_type.name)  # A factory may be unhashable.
         if identity not in self._is_random:
-            self._is_random[identity] = _random_result(each, shape) is not None
+            self._is_random[identity] = _random_result(each, declared_type) is not None
         return self._is_random[identity]
 
-    def default_at(self, path: tuple[object, ...], each: ModelField, shape: Shape) -> Any:
+    def default_at(self, path: tuple[object, ...], each: ModelField, declared_type: DeclaredType) -> Any:
         """Return the default that the field at a path keeps, or None if it is left to its class.
 
         If a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
         """
-        if each.default_factory is None or each.default_factory is shape.kind:
+        if each.default_factory is None or each.default_factory is declared_type.kind:
             return None
         if path not in self._values:
-            self._values[path] = _random_result(each, shape)
+            self._values[path] = _random_result(each, declared_type)
         return self._values[path]
 
 
-def _random_result(each: ModelField, shape: Shape) -> Any:
-    if each.default_factory is None or not _may_be_random(shape):
+def _random_result(each: ModelField, declared_type: DeclaredType) -> Any:
+    if each.default_factory is None or not _may_be_random(declared_type):
         return None
     try:
         one, other = each.default_factory(), each.default_factory()
         # pydantic validates an argument, but usually not a default, which may have any type.
-        can_be_passed = each.is_default_treated_as_argument or _is_instance(one, shape)
-        return one if can_be_passed and _differ_at_random(shape, one, other) else None
+        can_be_passed = each.is_default_treated_as_argument or _is_instance(one, declared_type)
+        return one if can_be_passed and _differ_at_random(declared_type, one, other) else None
     except REFUSALS:  # A factory that takes the other fields must follow them.
         return None
 
 
-def _may_be_random(shape: Shape) -> bool:
-    if shape.form is Form.UNION:
-        return any(map(_may_be_random, shape.members))
-    return shape.form in (Form.ANY, Form.MODEL) or _is_kept_type(shape.kind)
+def _may_be_random(declared_type: DeclaredType) -> bool:
+    if declared_type.form is Form.UNION:
+        return any(map(_may_be_random, declared_type.members))
+    return declared_type.form in (Form.ANY, Form.MODEL) or _is_kept_type(declared_type.kind)
 
 
 def _is_kept_type(kind: object) -> bool:
     return is_text_type(kind) or (isinstance(kind, type) and issubclass(kind, UUID))
 
 
-def _is_instance(value: object, shape: Shape) -> bool:
-    if shape.form is Form.UNION:
-        return any(_is_instance(value, member) for member in shape.members)
-    return isinstance(shape.kind, type) and isinstance(value, shape.kind)
+def _is_instance(value: object, declared_type: DeclaredType) -> bool:
+    if declared_type.form is Form.UNION:
+        return any(_is_instance(value, member) for member in declared_type.members)
+    return isinstance(declared_type.kind, type) and isinstance(value, declared_type.kind)
 
 
-def _differ_at_random(shape: Shape, one: object, other: object) -> bool:
-    if shape.form is Form.MODEL:
+def _differ_at_random(declared_type: DeclaredType, one: object, other: object) -> bool:
+    if declared_type.form is Form.MODEL:
         return any(
             _differ_at_random(inner, getattr(one, each.name), getattr(other, each.name))
-            for each, inner in shape.fields
+            for each, inner in declared_type.fields
             if hasattr(one, each.name) and hasattr(other, each.name)
         )
     return _is_kept_type(type(one)) and one != other and not _is_time(one)

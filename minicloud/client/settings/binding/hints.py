@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from minicloud.client.settings.binding.matching import Entry, match_item, match_names
-from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.nesting import Path, SetPlaces, as_variable, nested_fields
 from minicloud.client.settings.binding.slots import Slot
 from minicloud.client.settings.binding.variables import variables_of
@@ -23,10 +23,10 @@ _MIN_SIMILARITY_IF_SHORT = 0.75
 """One wrong character is a larger share of a short name, as in ``prot`` for ``port``."""
 
 
-def hints_for_keys(model: Shape, unknown: Sequence[Entry], places: SetPlaces) -> Iterator[str]:
+def hints_for_keys(model: DeclaredType, unknown: Sequence[Entry], places: SetPlaces) -> Iterator[str]:
     """Say which unknown keys resemble a field that their prefix and later ones leave unset."""
     for layer, entries in groupby(unknown[:_MAX_COMPARED_KEYS], lambda entry: entry.layer):
-        unset_by_model: dict[tuple[Shape, Path], dict[str, Path]] = {}  # There may be thousands of keys.
+        unset_by_model: dict[tuple[DeclaredType, Path], dict[str, Path]] = {}  # There may be thousands of keys.
         for entry in entries:
             for inner, path, name in _models_on_the_way(model, entry, ()):
                 if (inner, path) not in unset_by_model:
@@ -40,10 +40,10 @@ def hints_for_json(root: Slot) -> Iterator[str]:
     """Say the same of the names inside JSON, without showing them: they are a part of a value."""
     for slot in root.all_slots():
         for entry in slot.left_over:
-            if entry.is_in_json and slot.shape.form is Form.MODEL:
+            if entry.is_in_json and slot.declared_type.form is Form.MODEL:
                 unset = {
-                    as_variable(name): (slot.shape.name, each.name)
-                    for each, _shape in slot.shape.fields
+                    as_variable(name): (slot.declared_type.name, each.name)
+                    for each, _declared_type in slot.declared_type.fields
                     if all(other.layer < entry.layer for other in slot.of_field(each).entries)
                     for name in each.folded_names
                 }
@@ -51,23 +51,25 @@ def hints_for_json(root: Slot) -> Iterator[str]:
                     yield f"a name in the JSON of {entry.key!r} does not set the similar field {'.'.join(similar)}"
 
 
-def _models_on_the_way(shape: Shape, entry: Entry, path: Path) -> Iterator[tuple[Shape, Path, str]]:
+def _models_on_the_way(
+    declared_type: DeclaredType, entry: Entry, path: Path
+) -> Iterator[tuple[DeclaredType, Path, str]]:
     """Yield the models that a name leads to, from the inside out, with the rest of the name."""
     if entry.rest is None:
         return
-    if shape.form is Form.MODEL:
-        for found in match_names(shape, entry):
-            yield from _models_on_the_way(found.shape, found.entry, (*path, found.field.name))
-        yield shape, path, entry.rest
-    elif shape.form is Form.DICT:
-        name, item = match_item(shape, entry)
-        yield from _models_on_the_way(shape.members[1], item, (*path, name))
-    elif shape.form is Form.UNION:
-        for member in shape.members:
+    if declared_type.form is Form.MODEL:
+        for found in match_names(declared_type, entry):
+            yield from _models_on_the_way(found.declared_type, found.entry, (*path, found.field.name))
+        yield declared_type, path, entry.rest
+    elif declared_type.form is Form.DICT:
+        name, item = match_item(declared_type, entry)
+        yield from _models_on_the_way(declared_type.members[1], item, (*path, name))
+    elif declared_type.form is Form.UNION:
+        for member in declared_type.members:
             yield from _models_on_the_way(member, entry, path)
 
 
-def _unset_fields(model: Shape, start: Path, places: SetPlaces, layer: int) -> dict[str, Path]:
+def _unset_fields(model: DeclaredType, start: Path, places: SetPlaces, layer: int) -> dict[str, Path]:
     """Return the fields that neither this layer nor a later one sets, under each of their names."""
     names = [(name, nested.path) for nested in nested_fields(model) for name in sorted(nested.flat_names())]
     names += [(as_variable(variable.name), variable.nested.path) for variable in variables_of(model)]

@@ -12,7 +12,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from minicloud.client.settings.binding.fields import ModelField, folded
-from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.options import SettingsOptions
 from minicloud.client.settings.binding.scalars import parse_json
 
@@ -61,7 +61,7 @@ class FieldMatch:
     """A field, and the entry without the field's name."""
 
     field: ModelField
-    shape: Shape
+    declared_type: DeclaredType
     entry: Entry
     name: str = ""
     """The field's name or alias by which the entry has matched."""
@@ -80,21 +80,21 @@ class FieldMatch:
         return (*self.field.aliases, self.name).index(self.name)
 
 
-def is_taken(shape: Shape, entry: Entry) -> bool:
+def is_taken(declared_type: DeclaredType, entry: Entry) -> bool:
     """Return whether the entry's name leads to a field, whatever its value is."""
     if entry.rest is None:
         return True
-    if shape.form is Form.MODEL:
-        return bool(match_fields(shape, entry))
-    if shape.form is Form.DICT:
-        _name, inner = match_item(shape, entry)
-        return is_taken(shape.members[1], inner)
-    if shape.form is Form.UNION and shape.can_be_folder:
-        return any(is_taken(member, entry) for member in shape.members if member.can_be_folder)
+    if declared_type.form is Form.MODEL:
+        return bool(match_fields(declared_type, entry))
+    if declared_type.form is Form.DICT:
+        _name, inner = match_item(declared_type, entry)
+        return is_taken(declared_type.members[1], inner)
+    if declared_type.form is Form.UNION and declared_type.can_be_folder:
+        return any(is_taken(member, entry) for member in declared_type.members if member.can_be_folder)
     return True
 
 
-def match_fields(model: Shape, entry: Entry) -> list[FieldMatch]:
+def match_fields(model: DeclaredType, entry: Entry) -> list[FieldMatch]:
     """Return the field of a model that takes the entry, or all that share this name as an alias.
 
     If several fields fit, a BaseSettings' own variable wins, then the longest name, then an alias,
@@ -102,7 +102,7 @@ def match_fields(model: Shape, entry: Entry) -> list[FieldMatch]:
     """
     by_field: dict[str, FieldMatch] = {}
     for found in match_names(model, entry):
-        if found.field.name not in by_field and is_taken(found.shape, found.entry):
+        if found.field.name not in by_field and is_taken(found.declared_type, found.entry):
             by_field[found.field.name] = found
     matches = list(by_field.values())
     if len(matches) < 2:
@@ -111,29 +111,37 @@ def match_fields(model: Shape, entry: Entry) -> list[FieldMatch]:
     return [found for found in matches if found is best or _share_name(model, found, best)]
 
 
-def match_names(model: Shape, entry: Entry) -> Iterator[FieldMatch]:
+def match_names(model: DeclaredType, entry: Entry) -> Iterator[FieldMatch]:
     """Yield the fields with whose names the entry begins, even if they do not take the rest."""
     if entry.route:
         inner = entry.routed_to(entry.route[1:])
-        yield from (FieldMatch(each, shape, inner) for each, shape in model.fields if each.name == entry.route[0])
+        yield from (
+            FieldMatch(each, declared_type, inner)
+            for each, declared_type in model.fields
+            if each.name == entry.route[0]
+        )
         return
     folded_rest = folded(entry.name)
-    for each, shape in [(each, shape) for each, shape in model.fields if folded_rest.startswith(each.folded_names)]:
+    for each, declared_type in [
+        (each, declared_type) for each, declared_type in model.fields if folded_rest.startswith(each.folded_names)
+    ]:
         for name in dict.fromkeys((*each.aliases, each.name)):
             for prefix in dict.fromkeys(("", each.env_prefix)):
                 after = _after(prefix + name, entry)
                 if after and not _has_longer_delimiter(model, entry.name[len(prefix + name) :]):
                     is_declared = _is_declared(model, each, prefix + name)
-                    yield FieldMatch(each, shape, after, name, has_env_prefix=bool(prefix), is_declared=is_declared)
+                    yield FieldMatch(
+                        each, declared_type, after, name, has_env_prefix=bool(prefix), is_declared=is_declared
+                    )
 
 
-def _has_longer_delimiter(model: Shape, tail: str) -> bool:
+def _has_longer_delimiter(model: DeclaredType, tail: str) -> bool:
     """Return whether ``__`` is only the start of the model's delimiter, as in ``___``."""
     delimiter = model.options.delimiter if model.options else ""
     return delimiter != "__" and delimiter.startswith("__") and tail.startswith(delimiter)
 
 
-def _is_declared(model: Shape, each: ModelField, name: str) -> bool:
+def _is_declared(model: DeclaredType, each: ModelField, name: str) -> bool:
     options = model.options
     return options is not None and any(
         folded(name.partition("/")[0]) == folded(options.prefix_for(is_alias=declared.is_alias) + declared.name)
@@ -146,7 +154,7 @@ def _rank(found: FieldMatch, entry: Entry) -> tuple[int, ...]:
     return is_variable, len(found.name), found.name in found.field.aliases, entry.name.startswith(found.name)
 
 
-def _share_name(model: Shape, one: FieldMatch, other: FieldMatch) -> bool:
+def _share_name(model: DeclaredType, one: FieldMatch, other: FieldMatch) -> bool:
     """Return whether the model's own library would give both fields the value under this name."""
     ignores_case = model.options is not None and not model.options.is_case_sensitive
     if ignores_case and one.is_declared and other.is_declared:
@@ -168,7 +176,7 @@ def _after(name: str, entry: Entry) -> Entry | None:
     return None
 
 
-def match_item(mapping: Shape, entry: Entry) -> tuple[str, Entry]:
+def match_item(mapping: DeclaredType, entry: Entry) -> tuple[str, Entry]:
     """Return the name of the dict's item that the entry sets, and the entry without that name.
 
     These names are data, so we split as little as we can. In a ``dict[str, int]``, the key

@@ -62,7 +62,7 @@ class Form(Enum):
 
 
 @frozen(eq=False, repr=False)
-class Shape:
+class DeclaredType:
     """A declared type."""
 
     form: Form
@@ -70,11 +70,11 @@ class Shape:
     """The class, such as ``list``, or a whole ``Literal``."""
     name: str
     """The type as messages show it."""
-    members: Sequence[Shape] = ()
-    fields: Sequence[tuple[ModelField, Shape]] = ()
+    members: Sequence[DeclaredType] = ()
+    fields: Sequence[tuple[ModelField, DeclaredType]] = ()
     allows_none: bool = False
     is_left_to_pydantic: bool = False
-    """Whether pydantic builds the final value, in a check of this shape or of an enclosing one. It
+    """Whether pydantic builds the final value, in a check of this type or of an enclosing one. It
     gets plain dicts and lists, which its validators expect, and which BaseSettings can merge with
     the environment.
     """
@@ -102,7 +102,7 @@ class Shape:
         return f"one of {list_choices(self.choices)}" if self.choices else self.name
 
     @property
-    def alternatives(self) -> Sequence[Shape]:
+    def alternatives(self) -> Sequence[DeclaredType]:
         """The members of a union, or else this type alone."""
         return [each for member in self.members for each in member.alternatives] if self.form is Form.UNION else [self]
 
@@ -112,7 +112,7 @@ class Shape:
         return any(each.form is Form.ANY or each.kind is str for each in self.alternatives)
 
     @property
-    def as_dict(self) -> Shape:
+    def as_dict(self) -> DeclaredType:
         """The dict that ``Any`` becomes if keys set parts of it. Any other type stays the same."""
         return ANY_DICT if self.form is Form.ANY else self
 
@@ -129,12 +129,12 @@ class Shape:
         return self.form in (Form.ANY, Form.DICT, Form.MODEL)
 
 
-ANY = Shape(Form.ANY, object, "Any", allows_none=True)
-TEXT = Shape(Form.SCALAR, str, "str")
-ANY_DICT = Shape(Form.DICT, dict, "dict", members=(TEXT, ANY))
+ANY = DeclaredType(Form.ANY, object, "Any", allows_none=True)
+TEXT = DeclaredType(Form.SCALAR, str, "str")
+ANY_DICT = DeclaredType(Form.DICT, dict, "dict", members=(TEXT, ANY))
 
 
-def shape_of_model(model: object) -> Shape:
+def type_of_model(model: object) -> DeclaredType:
     """Describe a model, and all types in it. Raises TypeError."""
     if not is_model(get_origin(model) or model):
         given = model.__name__ if isinstance(model, type) else f"an instance of {type(model).__name__}"
@@ -144,15 +144,15 @@ def shape_of_model(model: object) -> Shape:
     return _Scope().describe(model)
 
 
-def narrowed_to_default(shape: Shape, default: object) -> Shape:
-    """Return the shape of ``Replica`` for ``db: Db = Replica()``, so that a key does not change the class."""
-    if shape.form is not Form.MODEL or shape.kind not in type(default).__mro__[1:]:
-        return shape
+def narrowed_to_default(declared_type: DeclaredType, default: object) -> DeclaredType:
+    """Return the type of ``Replica`` for ``db: Db = Replica()``, so that a key does not change the class."""
+    if declared_type.form is not Form.MODEL or declared_type.kind not in type(default).__mro__[1:]:
+        return declared_type
     try:
-        own = shape_of_model(type(default))
+        own = type_of_model(type(default))
     except TypeError:
-        return shape
-    return evolve(own, allows_none=shape.allows_none, checks=(*own.checks, *shape.checks))
+        return declared_type
+    return evolve(own, allows_none=declared_type.allows_none, checks=(*own.checks, *declared_type.checks))
 
 
 @frozen
@@ -160,20 +160,20 @@ class _Scope:
     """The surroundings of an annotation."""
 
     is_in_pydantic: bool = False
-    type_arguments: Mapping[object, Shape] = field(factory=dict)
+    type_arguments: Mapping[object, DeclaredType] = field(factory=dict)
     open_aliases: tuple[object, ...] = ()
     """The ``type`` statements that are being described. Inside itself, such a type counts as Any."""
-    known_fields: dict[object, list[tuple[ModelField, Shape]]] = field(factory=dict)
+    known_fields: dict[object, list[tuple[ModelField, DeclaredType]]] = field(factory=dict)
     """The fields of the models so far. All scopes share this, because a model may contain itself."""
 
-    def describe(self, annotation: Any) -> Shape:
-        """Return the shape of an annotation."""
+    def describe(self, annotation: Any) -> DeclaredType:
+        """Return the type of an annotation."""
         if not self.is_in_pydantic and _needs_pydantic(annotation):
-            shape = evolve(self, is_in_pydantic=True).describe(annotation)
+            declared_type = evolve(self, is_in_pydantic=True).describe(annotation)
             check = partial(sys.modules["pydantic"].TypeAdapter(annotation).validate_python, strict=False)
-            if shape.options is not None and annotation is shape.kind:
+            if declared_type.options is not None and annotation is declared_type.kind:
                 check = partial(_call_base_settings, annotation, check)
-            return evolve(shape, checks=(*shape.checks, check))
+            return evolve(declared_type, checks=(*declared_type.checks, check))
         origin = get_origin(annotation) or annotation
         arguments = get_args(annotation)
         if origin is Annotated:
@@ -183,10 +183,10 @@ class _Scope:
         if origin in (Union, UnionType):
             return self._union(arguments)
         if origin is Literal:
-            return Shape(Form.SCALAR, annotation, "Literal", allows_none=None in arguments)
+            return DeclaredType(Form.SCALAR, annotation, "Literal", allows_none=None in arguments)
         return self._named(origin, arguments)
 
-    def _named(self, origin: Any, arguments: Sequence[Any]) -> Shape:
+    def _named(self, origin: Any, arguments: Sequence[Any]) -> DeclaredType:
         """Describe a class, or another name for a type."""
         if origin is LiteralString:
             return TEXT
@@ -215,26 +215,26 @@ class _Scope:
                 bound = {**scope._inside(get_origin(base), get_args(base)).type_arguments, **bound}
         return evolve(self, type_arguments=bound)
 
-    def _annotated(self, annotation: Any, notes: Sequence[object]) -> Shape:
+    def _annotated(self, annotation: Any, notes: Sequence[object]) -> DeclaredType:
         note_names = {type(note).__name__ for note in notes} if self.is_in_pydantic else set()
         if "Json" in note_names:  # pydantic wants to parse the text itself.
             return evolve(TEXT, name="Json")
-        shape = self.describe(annotation)
+        declared_type = self.describe(annotation)
         constraints = [partial(_check_constraint, note) for note in notes if isinstance(note, msgspec.Meta)]
-        parses_text = shape.parses_text or bool(note_names & _PARSING_VALIDATORS)
-        return evolve(shape, checks=(*shape.checks, *constraints), parses_text=parses_text)
+        parses_text = declared_type.parses_text or bool(note_names & _PARSING_VALIDATORS)
+        return evolve(declared_type, checks=(*declared_type.checks, *constraints), parses_text=parses_text)
 
-    def _union(self, alternatives: Sequence[Any]) -> Shape:
+    def _union(self, alternatives: Sequence[Any]) -> DeclaredType:
         members = [self.describe(each) for each in alternatives if each not in (NoneType, msgspec.UnsetType)]
         allows_none = NoneType in alternatives or any(member.allows_none for member in members)
         if len(members) == 1:
             return evolve(members[0], allows_none=allows_none)
         name = " | ".join(member.name for member in members)
-        union = Shape(Form.UNION, object, name, members=members, allows_none=allows_none)
+        union = DeclaredType(Form.UNION, object, name, members=members, allows_none=allows_none)
         has_validator = any(member.parses_text and not member.can_be_folder for member in members)
         return evolve(union, parses_text=has_validator and self.is_in_pydantic and not union.takes_any_text)
 
-    def _model(self, model: type, arguments: Sequence[Any]) -> Shape:
+    def _model(self, model: type, arguments: Sequence[Any]) -> DeclaredType:
         is_left_to_pydantic = is_pydantic(model) or (self.is_in_pydantic and is_built_by_pydantic(model))
         inside = evolve(self, is_in_pydantic=is_left_to_pydantic, open_aliases=())._inside(model, arguments)
         identity = (
@@ -247,11 +247,11 @@ class _Scope:
         if fields is None:
             fields = self.known_fields[identity] = []
             for each in fields_of(model):
-                shape = inside.describe(each.annotation)
-                fields.append((each, evolve(shape, parses_text=shape.parses_text or each.parses_text)))
+                declared_type = inside.describe(each.annotation)
+                fields.append((each, evolve(declared_type, parses_text=declared_type.parses_text or each.parses_text)))
         if getattr(model, "__pydantic_root_model__", False):  # It is written like its only field.
-            return next((shape for _root, shape in fields), ANY)
-        return Shape(
+            return next((declared_type for _root, declared_type in fields), ANY)
+        return DeclaredType(
             Form.MODEL,
             model,
             model.__name__,
@@ -261,19 +261,19 @@ class _Scope:
             options=options_of(model),
         )
 
-    def _other_class(self, kind: type, arguments: Sequence[Any]) -> Shape:
+    def _other_class(self, kind: type, arguments: Sequence[Any]) -> DeclaredType:
         is_collection = issubclass(kind, Mapping | MutableSequence | Set | tuple) and kind is not bytearray
         if not (is_collection or kind in (Collection, Iterable, Sequence)):
-            return Shape(Form.SCALAR, kind, kind.__name__, allows_none=kind is NoneType)
+            return DeclaredType(Form.SCALAR, kind, kind.__name__, allows_none=kind is NoneType)
         if issubclass(kind, tuple) and not arguments:  # A NamedTuple declares its items as fields.
             arguments = list(get_type_hints(kind, include_extras=True).values())
         members = [self.describe(each) for each in arguments if each is not ...]
         name = f"{kind.__name__}[{', '.join(member.name for member in members)}]" if members else kind.__name__
         if issubclass(kind, Mapping):
-            return Shape(Form.DICT, kind, name, members=members if len(members) == 2 else ANY_DICT.members)
+            return DeclaredType(Form.DICT, kind, name, members=members if len(members) == 2 else ANY_DICT.members)
         if issubclass(kind, tuple) and members and ... not in arguments:
-            return Shape(Form.TUPLE, kind, name, members=members)
-        return Shape(Form.LIST, kind, name, members=members or [ANY])
+            return DeclaredType(Form.TUPLE, kind, name, members=members)
+        return DeclaredType(Form.LIST, kind, name, members=members or [ANY])
 
 
 def _needs_pydantic(annotation: Any) -> bool:

@@ -20,7 +20,7 @@ from attrs import evolve
 
 from minicloud.client.settings.binding.fields import folded
 from minicloud.client.settings.binding.matching import Entry, match_fields
-from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.nesting import (
     Destination,
     NestedField,
@@ -44,7 +44,7 @@ def entries_of(values: Mapping[str, Mapping[str, bytes]]) -> list[Entry]:
     return entries
 
 
-def expiring_hints(model: Shape, prefixes: Sequence[str], temporary_keys: Iterable[str]) -> list[str]:
+def expiring_hints(model: DeclaredType, prefixes: Sequence[str], temporary_keys: Iterable[str]) -> list[str]:
     """Return a sentence for each key that would set a field if it did not expire."""
     keys = sorted(temporary_keys)
     entries = entries_of({prefix: {key: b"{}" for key in keys if key.startswith(prefix)} for prefix in prefixes})
@@ -61,7 +61,7 @@ class Selection:
     such as one that it overrides.
     """
 
-    def __init__(self, model: Shape, entries: Sequence[Entry], *, assumes_other_keys: bool = False) -> None:
+    def __init__(self, model: DeclaredType, entries: Sequence[Entry], *, assumes_other_keys: bool = False) -> None:
         self.taken: list[Entry] = []
         """The entries that set a field, in the order of their layers."""
         self.ignored: list[Entry] = []
@@ -128,7 +128,7 @@ class Selection:
     def _accept_only_keys_of_required_fields(self, foreign: Sequence[Entry]) -> None:
         if not foreign:
             return
-        required = {each.name for each, _shape in self._model.fields if each.is_required}
+        required = {each.name for each, _declared_type in self._model.fields if each.is_required}
         for entry in self.accepted:
             if _begins_with_env_prefix(self._model, entry):
                 required -= self._fields_of(entry)
@@ -162,10 +162,10 @@ class Selection:
 
 
 @lru_cache
-def _fields_by_flat_name(model: Shape) -> Mapping[str, Sequence[NestedField]]:
+def _fields_by_flat_name(model: DeclaredType) -> Mapping[str, Sequence[NestedField]]:
     fields_by_name = defaultdict(list)
     for nested in nested_fields(model):
-        if nested.shape.form is not Form.MODEL:
+        if nested.declared_type.form is not Form.MODEL:
             for name in nested.flat_names():
                 fields_by_name[name].append(nested)
     return fields_by_name
@@ -176,10 +176,10 @@ def _is_ignored_as_empty(entry: Entry, destination: Destination) -> bool:
         return False
     # YAML's null is stored as an empty value, too. Only the name tells it from an empty variable.
     is_variable = entry.key.rpartition("/")[2].isupper() or entry.name.isupper()
-    return is_variable or not destination.shape.allows_none
+    return is_variable or not destination.declared_type.allows_none
 
 
-def _foreign_entries(model: Shape, entries: Sequence[Entry]) -> set[Entry]:
+def _foreign_entries(model: DeclaredType, entries: Sequence[Entry]) -> set[Entry]:
     """Return the names in capitals that lack the model's ``env_prefix``, although others have it.
 
     One ``.env`` file often serves several programs: ``PORT`` beside ``DB_HOST`` is not the port of
@@ -199,5 +199,5 @@ def _foreign_entries(model: Shape, entries: Sequence[Entry]) -> set[Entry]:
     return {entry for entry in bare if entry.layer in layers_with_prefix}
 
 
-def _begins_with_env_prefix(model: Shape, entry: Entry) -> bool:
+def _begins_with_env_prefix(model: DeclaredType, entry: Entry) -> bool:
     return model.options is not None and folded(entry.name).startswith(folded(model.options.prefix))

@@ -11,7 +11,7 @@ from attrs import frozen
 
 from minicloud.client.settings.binding.fields import ModelField
 from minicloud.client.settings.binding.matching import Entry, is_taken, match_fields, match_item
-from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.options import SettingsOptions
 
 Path = tuple[str, ...]
@@ -28,8 +28,8 @@ class NestedField:
     """A field of the program's model, or of a model in it."""
 
     field: ModelField
-    shape: Shape
-    model: Shape
+    declared_type: DeclaredType
+    model: DeclaredType
     """The model that has this field."""
     outer: NestedField | None
     """The field that holds ``model``."""
@@ -61,14 +61,14 @@ class NestedField:
         return {start + as_variable(name) for start in starts for name in self.field.folded_names}
 
 
-def nested_fields(model: Shape, outer: NestedField | None = None) -> Iterator[NestedField]:
+def nested_fields(model: DeclaredType, outer: NestedField | None = None) -> Iterator[NestedField]:
     """Yield the fields at all depths, but none inside a union, a dict or a model that recurs."""
     if outer is not None and any(each.model.kind is model.kind for each in (*outer.enclosing, outer)):
         return
-    for each, shape in model.fields:
-        nested = NestedField(field=each, shape=shape, model=model, outer=outer)
+    for each, declared_type in model.fields:
+        nested = NestedField(field=each, declared_type=declared_type, model=model, outer=outer)
         yield nested
-        yield from nested_fields(shape, nested)
+        yield from nested_fields(declared_type, nested)
 
 
 @frozen(kw_only=True)
@@ -76,7 +76,7 @@ class Destination:
     """The place at which an entry's name ends."""
 
     path: Path
-    shape: Shape
+    declared_type: DeclaredType
     entry: Entry
     """The entry as it arrives there."""
     options: SettingsOptions | None
@@ -84,22 +84,22 @@ class Destination:
 
 
 def destinations_of(
-    shape: Shape, entry: Entry, path: Path = (), options: SettingsOptions | None = None
+    declared_type: DeclaredType, entry: Entry, path: Path = (), options: SettingsOptions | None = None
 ) -> Iterator[Destination]:
     """Yield the places that an entry sets. There are several if fields share an alias."""
-    options = options or shape.options
-    if entry.rest is None or not shape.can_be_folder:
-        yield Destination(path=path, shape=shape, entry=entry, options=options)
-    elif shape.form is Form.MODEL:
-        for found in match_fields(shape, entry):
-            yield from destinations_of(found.shape, found.entry, (*path, found.field.name), options)
-    elif shape.form is Form.UNION:
-        for member in shape.members:
+    options = options or declared_type.options
+    if entry.rest is None or not declared_type.can_be_folder:
+        yield Destination(path=path, declared_type=declared_type, entry=entry, options=options)
+    elif declared_type.form is Form.MODEL:
+        for found in match_fields(declared_type, entry):
+            yield from destinations_of(found.declared_type, found.entry, (*path, found.field.name), options)
+    elif declared_type.form is Form.UNION:
+        for member in declared_type.members:
             if member.can_be_folder and is_taken(member, entry):
                 yield from destinations_of(member, entry, path, options)
     else:
-        name, item = match_item(shape.as_dict, entry)
-        yield from destinations_of(shape.as_dict.members[1], item, (*path, name), options)
+        name, item = match_item(declared_type.as_dict, entry)
+        yield from destinations_of(declared_type.as_dict.members[1], item, (*path, name), options)
 
 
 class SetPlaces:
@@ -111,14 +111,14 @@ class SetPlaces:
 
     def add(self, destination: Destination) -> None:
         """Record an entry. An object in JSON sets only the fields or items that it names."""
-        path, shape, entry = destination.path, destination.shape, destination.entry
+        path, declared_type, entry = destination.path, destination.declared_type, destination.entry
         for length in range(1, len(path)):
             self._in_part[path[:length]].add(entry.layer)
-        has_parts = entry.rest is None and shape.can_be_folder and shape.form is not Form.ANY
+        has_parts = entry.rest is None and declared_type.can_be_folder and declared_type.form is not Form.ANY
         if has_parts and isinstance(parts := entry.parsed(), dict):
             self._in_part[path].add(entry.layer)
             for name, value in parts.items():
-                for inner in destinations_of(shape, entry.part(value, name), path):
+                for inner in destinations_of(declared_type, entry.part(value, name), path):
                     self.add(inner)
         else:
             self._as_whole[path].add(entry.layer)

@@ -22,7 +22,7 @@ from uuid import UUID
 
 import msgspec
 
-from minicloud.client.settings.binding.model_types import Shape
+from minicloud.client.settings.binding.model_types import DeclaredType
 from minicloud.common.durations import parse_typed_seconds
 
 _TRUE_WORDS = ("true", "yes", "on", "1")
@@ -79,9 +79,9 @@ def is_utf8(text: str) -> bool:
     return re.search(r"[\ud800-\udfff]", text) is None
 
 
-def read_scalar(shape: Shape, text: str) -> Any:
+def read_scalar(declared_type: DeclaredType, text: str) -> Any:
     """Return the value that a text stands for. Raises whatever the type's constructor raises."""
-    kind = shape.kind
+    kind = declared_type.kind
     if get_origin(kind) is Literal:
         return _read_choice(get_args(kind), text)
     if issubclass(kind, Enum):
@@ -94,16 +94,16 @@ def read_scalar(shape: Shape, text: str) -> Any:
         raise ValueError("expected UTF-8")
     if not (text or issubclass(kind, str) or _is_named(kind, "SecretStr")):
         raise ValueError("expected a value")  # Path("") would be the current folder.
-    return _read_class(shape, text)
+    return _read_class(declared_type, text)
 
 
-def _read_class(shape: Shape, text: str) -> Any:
-    kind = shape.kind
+def _read_class(declared_type: DeclaredType, text: str) -> Any:
+    kind = declared_type.kind
     if kind in _READERS:
         return _READERS[kind](text.strip(_PADDING))
     if kind is re.Pattern:
         return re.compile(text)
-    if shape.is_left_to_pydantic and kind is not Path:
+    if declared_type.is_left_to_pydantic and kind is not Path:
         return text
     if kind is type:
         raise TypeError("a text cannot name a class")

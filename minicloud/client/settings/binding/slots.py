@@ -11,7 +11,7 @@ from minicloud.client.settings.binding.faults import Fault
 from minicloud.client.settings.binding.fields import ModelField
 from minicloud.client.settings.binding.generated import Generated
 from minicloud.client.settings.binding.matching import Entry
-from minicloud.client.settings.binding.model_types import Shape
+from minicloud.client.settings.binding.model_types import DeclaredType
 
 SlotPath = tuple[object, ...]
 """Tells a slot from all others, in every conversion for the same model."""
@@ -34,7 +34,7 @@ class Attempt:
 class Slot:
     """A model, one of its fields, or an item of a list or a dict."""
 
-    shape: Shape
+    declared_type: DeclaredType
     entries: list[Entry]
     """The entries that set the value or its parts, in the order of their layers."""
     usual_key: str
@@ -70,12 +70,12 @@ class Slot:
         """Whether a validator wants the value unconverted, and has not failed with that before."""
         return self.is_for_validator and not self.must_convert
 
-    def for_field(self, each: ModelField, shape: Shape, entries: list[Entry]) -> Slot:
+    def for_field(self, each: ModelField, declared_type: DeclaredType, entries: list[Entry]) -> Slot:
         """Return a new slot for a field of this model."""
-        path = (*self.path, self.shape.kind, each.name)
-        is_checked_later = self.shape.is_left_to_pydantic  # Any other constructor takes values on trust.
+        path = (*self.path, self.declared_type.kind, each.name)
+        is_checked_later = self.declared_type.is_left_to_pydantic  # Any other constructor takes values on trust.
         return Slot(
-            shape,
+            declared_type,
             entries,
             self.key_of(each.name),
             self.attempt,
@@ -84,19 +84,26 @@ class Slot:
             field_path=path,
             is_for_validator=is_checked_later and self.is_for_validator,
             must_convert=path in self.attempt.converted,
-            label=f"{self.shape.name}.{each.name}",
+            label=f"{self.declared_type.name}.{each.name}",
         )
 
-    def for_item(self, name: object, shape: Shape, entries: list[Entry], usual_key: str) -> Slot:
+    def for_item(self, name: object, declared_type: DeclaredType, entries: list[Entry], usual_key: str) -> Slot:
         """Return a new slot for an item of this list or dict."""
         path = (*self.path, name)
         return evolve(
-            self, shape=shape, entries=entries, usual_key=usual_key, path=path, default=None, environment=(), label=""
+            self,
+            declared_type=declared_type,
+            entries=entries,
+            usual_key=usual_key,
+            path=path,
+            default=None,
+            environment=(),
+            label="",
         )
 
-    def for_member(self, member: Shape) -> Slot:
+    def for_member(self, member: DeclaredType) -> Slot:
         """Return a new slot that tries a member of this union. It converts, to see if that fits."""
-        return evolve(self, shape=member, is_for_validator=False, must_convert=True)
+        return evolve(self, declared_type=member, is_for_validator=False, must_convert=True)
 
     def of_field(self, each: ModelField) -> Slot:
         """Return the slot that a field of this model has got."""
@@ -104,7 +111,7 @@ class Slot:
 
     def at(self, step: object) -> Slot | None:
         """Return the inner slot that a step in the location of pydantic's error names."""
-        by_alias = (each for each, _shape in self.shape.fields if step in each.argument[-1:])
+        by_alias = (each for each, _declared_type in self.declared_type.fields if step in each.argument[-1:])
         return self.inner.get(next((each.name for each in by_alias), step))
 
     def key_of(self, name: str) -> str:
@@ -140,4 +147,4 @@ class Slot:
 
     def refuse_as_missing(self) -> None:
         """Record that a required field has no entry."""
-        self.refuse(f"expected {self.shape.description} for {self.label}, which has no default", "missing")
+        self.refuse(f"expected {self.declared_type.description} for {self.label}, which has no default", "missing")

@@ -23,28 +23,28 @@ def stays_unconverted(slot: Slot) -> bool:
     """Return whether the slot's value goes to a validator as it is."""
     if not slot.may_stay_unconverted or not slot.entries or slot.entries[-1].rest is not None:
         return False
-    shape, entry = slot.shape, slot.entries[-1]
-    if shape.is_tag or (shape.takes_any_text and shape.kind is not str):
+    declared_type, entry = slot.declared_type, slot.entries[-1]
+    if declared_type.is_tag or (declared_type.takes_any_text and declared_type.kind is not str):
         return False  # A tag chooses a model. In ``bool | str``, the text "false" would count as true.
-    if entry.options is None and any(each.kind is bool for each in shape.alternatives):
+    if entry.options is None and any(each.kind is bool for each in declared_type.alternatives):
         return False  # YAML's False and off are no text.
     if isinstance(entry.value, str) and not is_utf8(entry.value):
         return False
     # The items of a list or an object have slots of their own, for which this is decided.
     parsed = entry.parsed()
     if isinstance(parsed, list):
-        return not any(each.form in (Form.LIST, Form.TUPLE) for each in shape.alternatives)
-    return not (isinstance(parsed, dict) and shape.can_be_folder)
+        return not any(each.form in (Form.LIST, Form.TUPLE) for each in declared_type.alternatives)
+    return not (isinstance(parsed, dict) and declared_type.can_be_folder)
 
 
 def unconverted_value(slot: Slot) -> Any:
     """Return what the model's own loader would have read: a variable's text, or a file's value."""
     entry = slot.entries[-1]
     parsed = entry.parsed()
-    if slot.shape.form is not Form.SCALAR and isinstance(parsed, list | dict):
+    if slot.declared_type.form is not Form.SCALAR and isinstance(parsed, list | dict):
         return untyped(parsed)
     is_variable = entry.options is not None and not entry.is_in_json
-    if isinstance(entry.value, str) and (is_variable or is_text_type(slot.shape.kind)):
+    if isinstance(entry.value, str) and (is_variable or is_text_type(slot.declared_type.kind)):
         return str(entry.value)
     return untyped(parsed)
 

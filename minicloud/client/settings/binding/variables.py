@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 from minicloud.client.settings.binding import defaults
 from minicloud.client.settings.binding.fields import DeclaredName
 from minicloud.client.settings.binding.matching import Entry
-from minicloud.client.settings.binding.model_types import Form, Shape
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.nesting import NestedField, Path, nested_fields
 from minicloud.client.settings.binding.options import SettingsOptions
 
@@ -32,7 +32,7 @@ class Variable:
     def entries_for(self, entry: Entry) -> Iterator[Entry]:
         """Yield the entry with its route, if it is this variable or nests under it."""
         reader = _Reader(evolve(entry, options=self.options), self.options)
-        return reader.after(self.name, self.declared, entry.name, self.nested.shape, self.nested.path, splits=0)
+        return reader.after(self.name, self.declared, entry.name, self.nested.declared_type, self.nested.path, splits=0)
 
     def shares(self, entry: Entry, taken_by: Collection[str]) -> bool:
         """Return whether the variable also gets an entry that these outermost fields have taken."""
@@ -44,13 +44,13 @@ class Variable:
         outer = self.nested.outer
         if outer is None:
             return False
-        given_names = getattr(defaults.default_of(outer.field, outer.shape), "model_fields_set", ())
+        given_names = getattr(defaults.default_of(outer.field, outer.declared_type), "model_fields_set", ())
         each = self.nested.field
         return each.name in given_names and not defaults.is_set_by(defaults.sources_of(self.nested.model), each)
 
 
 @lru_cache  # Each key that expires is matched on its own, and there may be thousands.
-def variables_of(model: Shape) -> Sequence[Variable]:
+def variables_of(model: DeclaredType) -> Sequence[Variable]:
     """Return the variables of all BaseSettings in a model. If two set one field, the first wins."""
     variables = []
     for nested in nested_fields(model):
@@ -74,7 +74,7 @@ class _Reader:
     _options: SettingsOptions
 
     def after(
-        self, name: str, declared: DeclaredName, rest: str, shape: Shape, path: Path, *, splits: int
+        self, name: str, declared: DeclaredName, rest: str, declared_type: DeclaredType, path: Path, *, splits: int
     ) -> Iterator[Entry]:
         """Yield the routes for ``rest``, if it begins with this name of the field at ``path``."""
         delimiter = self._options.delimiter
@@ -86,15 +86,17 @@ class _Reader:
             start = name + delimiter
             if rest.lower() == name.lower():
                 yield self._entry.routed_to(path)
-            elif delimiter and rest[: len(start)].lower() == start.lower() and shape.form is not Form.ANY:
-                yield from self._inside(shape, rest[len(start) :], path, splits + 1)
+            elif delimiter and rest[: len(start)].lower() == start.lower() and declared_type.form is not Form.ANY:
+                yield from self._inside(declared_type, rest[len(start) :], path, splits + 1)
 
-    def _inside(self, shape: Shape, rest: str, path: Path, splits: int) -> list[Entry]:
-        if shape.form is Form.UNION:
-            return [entry for member in shape.members for entry in self._inside(member, rest, path, splits)]
+    def _inside(self, declared_type: DeclaredType, rest: str, path: Path, splits: int) -> list[Entry]:
+        if declared_type.form is Form.UNION:
+            return [entry for member in declared_type.members for entry in self._inside(member, rest, path, splits)]
         first, tail = self._split(rest, splits)
-        if shape.form is Form.MODEL:
-            names = [(declared, each, inner) for each, inner in shape.fields for declared in each.declared_names]
+        if declared_type.form is Form.MODEL:
+            names = [
+                (declared, each, inner) for each, inner in declared_type.fields for declared in each.declared_names
+            ]
             # The library splits at each delimiter. If that finds no field, a name may contain one.
             exact = [name for name in names if name[0].name.lower() == first.lower()]
             for choices in (exact, names):
@@ -105,8 +107,8 @@ class _Reader:
                 ]
                 if found:
                     return found
-        elif shape.can_be_folder:
-            item = shape.as_dict.members[1]
+        elif declared_type.can_be_folder:
+            item = declared_type.as_dict.members[1]
             if tail and item.can_be_folder:
                 return self._inside(item, tail, (*path, first), splits + 1)
             return [self._entry.routed_to((*path, rest))]

@@ -11,7 +11,7 @@ import pydantic
 from minicloud.client.arguments import settings_of
 from minicloud.client.settings.binding.conversion import Conversion, convert
 from minicloud.client.settings.binding.faults import explain
-from minicloud.client.settings.binding.model_types import shape_of_model
+from minicloud.client.settings.binding.model_types import type_of_model
 
 LIBRARIES = ("dataclass", "attrs", "msgspec", "pydantic")
 
@@ -46,7 +46,7 @@ def converted(model: type, *layers: Mapping[str, object], may_be_empty: tuple[st
         prefix: {prefix + key: value for key, value in settings_of(layer).items()}
         for prefix, layer in zip(PREFIXES, layers, strict=False)
     }
-    return convert(shape_of_model(model), values, may_be_empty)
+    return convert(type_of_model(model), values, may_be_empty)
 
 
 def read(model: type, *layers: Mapping[str, object]) -> Any:

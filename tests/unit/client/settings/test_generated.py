@@ -15,12 +15,12 @@ from pydantic_settings import BaseSettings
 
 from minicloud.client.settings.binding.conversion import convert
 from minicloud.client.settings.binding.generated import Generated
-from minicloud.client.settings.binding.model_types import shape_of_model
+from minicloud.client.settings.binding.model_types import type_of_model
 
 
 def one_after_another(model: type, *states: dict[str, str]) -> list[Any]:
     """Return the settings for each state of the keys. By default, nothing is set, twice."""
-    shape, generated = shape_of_model(model), Generated()
+    shape, generated = type_of_model(model), Generated()
     conversions = [
         convert(shape, {"": {key: text.encode() for key, text in keys.items()}}, [""], generated=generated)
         for keys in states or ({}, {})

@@ -15,7 +15,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, Field
 from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings
 
-from minicloud.client.settings.binding.model_types import shape_of_model
+from minicloud.client.settings.binding.model_types import type_of_model
 from tests.unit.client.settings.models import read, refusal
 
 Item = TypeVar("Item")
@@ -241,4 +241,4 @@ def test_a_model_that_cannot_work_is_refused_before_any_key_is_read() -> None:
 
     for model, message in ((Shop, "'Local', which cannot be found"), (Local, "not Local"), (Db(), "instance of Db")):
         with pytest.raises(TypeError, match=message):
-            shape_of_model(model)
+            type_of_model(model)

@@ -9,7 +9,7 @@ import pytest
 
 from minicloud.client import ClientClosed, InvalidSettings, Unauthorized, Unavailable
 from minicloud.client.settings.following import RETRY_EVERY_S
-from minicloud.client.settings.last_good import Keeper
+from minicloud.client.settings.last_good import LastGoodSettings
 from minicloud.client.settings.records import MAX_RECORD_NAMES, RECORD_EVERY_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER
@@ -219,7 +219,7 @@ def test_settings_start_and_close_as_a_mirror_does(network: Network, program: Pr
 
 def test_an_unexpected_error_does_not_pass_in_silence(program: Program, monkeypatch, caplog) -> None:
     live = program.start(service="shop")
-    monkeypatch.setattr(Keeper, "take", lambda *arguments: 1 / 0)
+    monkeypatch.setattr(LastGoodSettings, "take", lambda *arguments: 1 / 0)
     program.write({"a/port": 2})
     assert (live.is_stale, type(live.error)) == (True, ClientClosed)
     assert "ZeroDivisionError" in caplog.text

@@ -8,7 +8,7 @@ import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field
 from pydantic_settings import BaseSettings
 
-from minicloud.client.settings.binding.model_types import shape_of_model
+from minicloud.client.settings.binding.model_types import type_of_model
 from minicloud.client.settings.binding.names import expiring_hints
 from minicloud.client.settings.binding.nesting import nested_fields
 from tests.unit.client.settings.models import LIBRARIES, converted, define, read, refusal
@@ -253,7 +253,7 @@ def test_a_hint_shows_no_name_from_inside_json() -> None:
 
 def test_an_expiring_key_gets_a_hint_if_a_field_would_take_it() -> None:
     keys = ["a/port", "a/db/host", "b/DB_PASSWORD", "a/leader", "a/db/" + "x/" * 2000]
-    hints = expiring_hints(shape_of_model(Site), ["a/", "b/"], keys)
+    hints = expiring_hints(type_of_model(Site), ["a/", "b/"], keys)
     assert hints == [f"{key!r} is ignored, because it expires" for key in sorted(keys[:3])]
 
 
@@ -261,7 +261,7 @@ def test_an_expiring_key_gets_a_hint_if_a_field_would_take_it() -> None:
 def test_the_fields_are_listed_only_once_for_many_expiring_keys(monkeypatch, module: str) -> None:
     listing = Mock(wraps=nested_fields)
     monkeypatch.setattr(f"minicloud.client.settings.{module}.nested_fields", listing)
-    model = shape_of_model(Site)
+    model = type_of_model(Site)
     for number in range(3):
         assert expiring_hints(model, ["a/"], [f"a/sessions/{number}"]) == []
     assert listing.call_count == 1

@@ -26,7 +26,7 @@ from minicloud.http.outgoing import windows_connect
 from minicloud.http.outgoing.connecting import HttpEndpoints
 from minicloud.http.outgoing.named_endpoint import NEXT_ADDRESS_AFTER_S
 from minicloud.http.outgoing.sender import NotSent, Sender, make_agent, make_pool
-from minicloud.http.outgoing.windows_connect import PromptReactor
+from minicloud.http.outgoing.windows_connect import WindowsConnectReactor
 from tests.support.ports import free_ports
 
 TIMEOUT_S = 2.0
@@ -252,7 +252,7 @@ async def test_windows_does_not_try_a_closed_port_of_this_machine_again(monkeypa
 
     monkeypatch.setattr(windows_connect, "_connect_without_retransmission", prepare)
     (port,) = free_ports(1)
-    endpoints = HttpEndpoints(PromptReactor(reactor), None, TIMEOUT_S)
+    endpoints = HttpEndpoints(WindowsConnectReactor(reactor), None, TIMEOUT_S)
     for host in (b"127.0.0.1", b"localhost"):
         with pytest.raises(ConnectionRefusedError):
             await endpoints.endpointForURI(URI.fromBytes(b"http://%b:%d/" % (host, port))).connect(Factory())

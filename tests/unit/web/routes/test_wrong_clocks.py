@@ -33,7 +33,7 @@ class Clocks:
                 return true_s() + self.offsets_s.get(node_id, 0)
 
             monkeypatch.setattr(process.node, "wall_s", wall_s)
-            monkeypatch.setattr(process.node._driver.stamps, "_wall_s", wall_s)
+            monkeypatch.setattr(process.node._driver.timestamper, "_wall_s", wall_s)
         self.world = RealWorld(cluster)
 
     def set(self, role, offset_s):
