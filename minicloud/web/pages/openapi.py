@@ -46,6 +46,11 @@ _ALWAYS = (
 """The errors that every route can return."""
 
 
+def _first_paragraph(docstring: str) -> str:
+    """Return the first paragraph of a docstring, as one line."""
+    return " ".join(docstring.partition("\n\n")[0].split())
+
+
 def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
     """Yield the parameters of a route: in its path, its query string and its header."""
     for name in re.findall("{(.*)}", declared.template):
@@ -173,10 +178,10 @@ class Description:
         )
         return document
 
-    def _operation(self, declared: Declaration, summary: str | None) -> dict[str, Any]:
+    def _operation(self, declared: Declaration, docstring: str | None) -> dict[str, Any]:
         operation: dict[str, Any] = {
             "operationId": "_".join(re.findall(r"\w+", f"{declared.method.lower()} {declared.template}")),
-            "summary": (summary or "").partition("\n")[0],
+            "summary": _first_paragraph(docstring or ""),
             "parameters": list(_parameters(declared)),
             "responses": self._responses(declared),
         }
