@@ -6,13 +6,13 @@ A command is a plain function: ``invocation`` gives it the options and a client,
 ``reactor_thread`` lets it wait for that client, whose reactor runs in a thread. ``interrupts`` lets
 Ctrl+C stop the calling script, too.
 
-``command_table`` lists the commands by task, and imports only the one that runs.
-``options`` has the options that commands share, and ``points_in_time`` parses the times that users type.
+``command_table`` lists the commands by task, and imports only the one that runs. ``options`` has
+the options that commands share, and ``points_in_time`` parses the times that users type.
 ``checks/`` previews a change, asks for confirmation, and warns if the change cannot be undone.
 ``console/`` reads what the user types, and ``editing/`` runs the user's editor.
 
-``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes the files of ``import``,
-``apply`` and ``export``.
+``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes
+the files of ``import``, ``apply`` and ``export``.
 
 ``processes/`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when
 cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load`` runs benchmarks.
@@ -20,6 +20,6 @@ cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load
 service one at a time when those variables change, and rolls a bad change back. ``jitter`` spreads
 the retries of both.
 
-Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
-``startup`` speeds up the remaining imports.
+Modules that need Twisted or rich are imported only when they are used, so that help and usage
+errors appear at once. ``startup`` speeds up the remaining imports.
 """

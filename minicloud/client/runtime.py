@@ -36,8 +36,9 @@ class Runtime:
     """
     resolver: Resolver = resolve_in_thread
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
-    """The pool of unused Idempotency-Key sequences; see the module ``idempotency_keys``. All clients of this
-    runtime share it, so that a short-lived client does not have to start a new sequence.
+    """The pool of unused Idempotency-Key sequences; see the module ``idempotency_keys``. All
+    clients of this runtime share it, so that a short-lived client does not have to start a new
+    sequence.
     """
     lock_registry: LockRegistry = field(factory=LockRegistry, init=False)
     """The locks and leases that the clients of this runtime hold."""

@@ -53,7 +53,9 @@ class BootstrapBackup:
     """
 
     async def check(self, reactor: IReactorTime) -> None:
-        """Read the whole backup, and calculate the size of its snapshot. Raises StartError if the backup cannot be used."""
+        """Read the whole backup, and calculate the size of its snapshot. Raises StartError if the
+        backup cannot be used.
+        """
         await in_slices(reactor, self._measure())
 
     def _measure(self) -> Iterator[None]:

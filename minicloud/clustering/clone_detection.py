@@ -33,13 +33,15 @@ from minicloud.wire.handshake import Introduction
 EXCLUDED_RECORD = "excluded"
 
 _ADVICE = (
-    "It takes no part in the cluster. If {node} runs on another machine, stop this process. Otherwise, this node sets its data aside "
-    "and copies it from the others again, which needs a current member in join_url and a running majority."
+    "It takes no part in the cluster. If {node} runs on another machine, stop this process. "
+    "Otherwise, this node sets its data aside and copies it from the others again, "
+    "which needs a current member in join_url and a running majority."
 )
 
 DUPLICATE_ADVICE = (
-    " It stays out of the cluster, also if the other process ends. Stop it. If this machine is to replace the other one, stop both, "
-    "move this data folder away, and start this node with join_url."
+    " It stays out of the cluster, also if the other process ends. Stop it. "
+    "If this machine is to replace the other one, stop both, move this data folder away, "
+    "and start this node with join_url."
 )
 
 _log = Logger(namespace="minicloud.identity.presence")  # Users' log filters know this name.
@@ -63,7 +65,8 @@ class Exclusion(Struct):
 
 
 class NodeCloneDetector:
-    """Detects copied data folders and duplicate processes during handshakes (implements CloneDetector).
+    """Detects copied data folders and duplicate processes during handshakes (implements
+    CloneDetector).
 
     ``process_id`` must be different at each start of a node.
     """
@@ -174,8 +177,9 @@ class NodeCloneDetector:
                 return "the disk has failed"
         if lacks_acknowledged:
             self.exclude(
-                f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
-                f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
+                f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry "
+                f"{acknowledged.match_index} in term {acknowledged.term}, "
+                f"but it ends with entry {last_index} in term {term}."
             )
         return self._node.unusable_folder_reason.removesuffix(self._advice).removesuffix(DUPLICATE_ADVICE)
 
@@ -200,7 +204,8 @@ class NodeCloneDetector:
         if not node.is_running or not is_listed or configuration_index <= raft.log.configuration_index:
             return
         problem = (
-            f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. To add it again, "
+            f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. "
+            "To add it again, "
             f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
         )
         was_displaced = node.conditions.problem(NodeCondition.DISPLACED)

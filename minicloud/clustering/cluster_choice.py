@@ -66,7 +66,9 @@ class Action(enum.Enum):
     """The next step of a node."""
 
     TAKE_PART = "take part"
-    """Start with the data folder as it is. If it is empty, join the first cluster that accepts this node."""
+    """Start with the data folder as it is. If it is empty, join the first cluster that accepts this
+    node.
+    """
     CREATE = "create"
     """Create a new cluster with this node as its only member."""
     WAIT = "wait"
@@ -134,7 +136,9 @@ class MemberReport:
     error: str = ""
     """Why the response is missing or invalid; empty if it is valid."""
     is_absent: bool = False
-    """Whether no server runs at the URL: the connection was refused, or the host name is unknown."""
+    """Whether no server runs at the URL: the connection was refused, or the host name
+    is unknown.
+    """
     node_id: str = ""
     cluster_id: str = ""
     """The id of the responding node's cluster. It is empty if that node is not in a cluster."""
@@ -373,13 +377,15 @@ def suspension_message(own: OwnState, findings: Mapping[str, str]) -> str:
     dismiss = f"move their data folders away, and run: cloudctl dismiss {foreign_id}"
     if is_recovered_from(foreign_id, own.cluster_id):
         return (
-            f"This node's cluster {own.cluster_id} was replaced: {finding}. Stop this node, move {own.data_dir} away, and start it again "
-            f"with join_url set: it joins the recovered cluster. If you want to keep {own.cluster_id} instead, which may have newer "
-            f"writes, stop the nodes of {foreign_id}, {dismiss}"
+            f"This node's cluster {own.cluster_id} was replaced: {finding}. "
+            f"Stop this node, move {own.data_dir} away, and start it again with join_url set: "
+            f"it joins the recovered cluster. If you want to keep {own.cluster_id} instead, "
+            f"which may have newer writes, stop the nodes of {foreign_id}, {dismiss}"
         )
     return (
-        f"{_two_clusters(own, finding)} Until you decide, this node serves only reads with ?stale. If you want to keep {foreign_id}, copy "
-        f"the keys that you need from here, stop this node, move {own.data_dir} away, and start it again with join_url set. "
+        f"{_two_clusters(own, finding)} Until you decide, this node serves only reads with ?stale. "
+        f"If you want to keep {foreign_id}, copy the keys that you need from here, stop this node, "
+        f"move {own.data_dir} away, and start it again with join_url set. "
         f"If {foreign_id} is an old cluster that you no longer need, stop its nodes, {dismiss}"
     )
 
@@ -405,15 +411,15 @@ def _too_few_message(own: OwnState, met: Sequence[str], reports: Sequence[Member
     if possibly_running < own.bootstrap_expect:
         steps.append("Start the others, and name them in join_url.")
     return (
-        f"This node has no data and waits for {own.bootstrap_expect} empty nodes (bootstrap_expect), or for a cluster to join. "
-        f"It has met {len(met)}: {', '.join(met)}. {' '.join(steps)}"
+        f"This node has no data and waits for {own.bootstrap_expect} empty nodes (bootstrap_expect), "
+        f"or for a cluster to join. It has met {len(met)}: {', '.join(met)}. {' '.join(steps)}"
     )
 
 
 def _no_response_message(silent: MemberReport) -> str:
     return (
-        f"This node has no data and creates no cluster yet: {origin_of(silent.server)} may be in one, but does not respond "
-        f"({silent.error}). Start it, or remove it from join_url if it is gone for good."
+        f"This node has no data and creates no cluster yet: {origin_of(silent.server)} may be in one, "
+        f"but does not respond ({silent.error}). Start it, or remove it from join_url if it is gone for good."
     )
 
 
@@ -441,10 +447,11 @@ def _name(other: MemberReport) -> str:
 
 def _wrong_folder_message(own: OwnState, other: MemberReport) -> str:
     return (
-        f"data_dir: expected a data folder of cluster {other.cluster_id} (the cluster of {other.server} in join_url), but "
-        f"{own.data_dir} belongs to cluster {own.cluster_id}. "
+        f"data_dir: expected a data folder of cluster {other.cluster_id} (the cluster of {other.server} in "
+        f"join_url), but {own.data_dir} belongs to cluster {own.cluster_id}. "
         "If that address no longer belongs to your cluster, take it out of join_url. "
-        f"If you want to keep the keys in {own.data_dir}, for example after 'cloudctl "
-        f"recover', stop the nodes of cluster {other.cluster_id}, move their data folders away, and start this node first. If you want "
-        f"to keep cluster {other.cluster_id}, move {own.data_dir} away, and start this node again: it joins that cluster."
+        f"If you want to keep the keys in {own.data_dir}, for example after 'cloudctl recover', "
+        f"stop the nodes of cluster {other.cluster_id}, move their data folders away, and start this node first. "
+        f"If you want to keep cluster {other.cluster_id}, move {own.data_dir} away, and start this node again: "
+        "it joins that cluster."
     )

@@ -68,7 +68,9 @@ class ForeignContacts:
         self.forget_stale_and_dismissed(own)
 
     def forget_stale_and_dismissed(self, own: OwnState) -> None:
-        """Forget the clusters that we have not met for FORGET_S, and those that an operator has told us to ignore."""
+        """Forget the clusters that we have not met for FORGET_S, and those that an operator has
+        told us to ignore.
+        """
         now_s = self._now()
         self._contacts = {
             cluster_id: contact

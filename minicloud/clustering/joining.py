@@ -30,21 +30,31 @@ from minicloud.storage.identity import Identity
 from minicloud.storage.storage import Storage
 
 FIRST_DELAY_S = 0.2
-"""First pause before we ask the members again. It is short, so that nodes find each other quickly at startup."""
+"""First pause before we ask the members again. It is short, so that nodes find each other quickly
+at startup.
+"""
 
 MAX_DELAY_S = 10.0
-"""Longest pause between attempts to join. It is long, so that members do not get needless requests."""
+"""Longest pause between attempts to join. It is long, so that members do not get
+needless requests.
+"""
 
 MAX_SETTLING_DELAY_S = 2.0
-"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the node may reject requests meanwhile."""
+"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the
+node may reject requests meanwhile.
+"""
 
 DELAY_FACTOR = 2.0
 
 JITTER = 0.5
-"""Each pause is shortened at random by up to this share, so that nodes that start together do not keep asking at the same time."""
+"""Each pause is shortened at random by up to this share, so that nodes that start together do not
+keep asking at the same time.
+"""
 
 JOINED_CHECK_S = 1.0
-"""How long to wait after an accepted join request. If this node is still not a member, it asks again."""
+"""How long to wait after an accepted join request. If this node is still not a member, it asks
+again.
+"""
 
 _RECORD = "joining"
 
@@ -201,7 +211,8 @@ class Joining:
             if self._settings.peers:
                 advice += " (peers has no effect)"
             _log.info(
-                "waiting for a cluster: {advice}, or run this on a member's machine: cloudctl join {node} {raft} --http-addr {http}",
+                "waiting for a cluster: {advice}, or run this on a member's machine: "
+                "cloudctl join {node} {raft} --http-addr {http}",
                 advice=advice,
                 node=self._settings.node_id,
                 raft=str(self._settings.raft_addr),
@@ -249,7 +260,9 @@ class Joining:
         return result.is_granted
 
     def _show_problems(self, result: JoinResult) -> None:
-        """Show in the status why the attempt has failed, for as long as this node has no cluster."""
+        """Show in the status why the attempt has failed, for as long as this node has
+        no cluster.
+        """
         problem = "This node cannot join: a node in its join_url rejects its auth_token (401)."
         self._node.conditions.set(
             NodeCondition.WRONG_TOKEN,
@@ -273,8 +286,9 @@ class Joining:
         may be lost if the leader fails.
         """
         status = self._node.status()
-        # Do not ask to join if our own removal is in the log but not known to be committed. This happens when a leader
-        # removes itself and restarts: it forgets its commit index, so its state is not "Removed".
+        # Do not ask to join if our own removal is in the log but not known to be committed. This
+        # happens when a leader removes itself and restarts: it forgets its commit index, so its
+        # state is not "Removed".
         if status.state == "Removed" or status.configuration.get(self._settings.node_id) is None:
             return True
         configuration = self._node.committed_configuration if must_be_committed else status.configuration

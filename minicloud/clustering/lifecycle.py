@@ -1,9 +1,9 @@
 """Brings a node into its cluster, and keeps it in the right one.
 
-:mod:`minicloud.clustering.cluster_choice` makes the decisions, and this module carries them out. The
-danger is a split brain: a node that has lost its disk *founds* (creates) a second cluster, and both
-clusters acknowledge writes. So a node asks the members in its join_url before it founds a cluster.
-It also keeps watching for foreign clusters.
+:mod:`minicloud.clustering.cluster_choice` makes the decisions, and this module carries them out.
+The danger is a split brain: a node that has lost its disk *founds* (creates) a second cluster, and
+both clusters acknowledge writes. So a node asks the members in its join_url before it founds a
+cluster. It also keeps watching for foreign clusters.
 
 A *founder* is a node whose settings allow it to found a cluster. After founding one, it *searches*:
 it keeps asking the nodes in its join_url until all of them are in its cluster. A cluster *gives
@@ -34,7 +34,8 @@ pause    when ``verify`` pauses the node    asks whether the others still have  
 
 (1) A *copy* is a restored data folder that lacks entries which the node has acknowledged. A
 *duplicate* is a second process with the identity of a running member.
-:mod:`minicloud.clustering.clone_detection` detects both and *excludes* the folder, which cancels ``join``.
+:mod:`minicloud.clustering.clone_detection` detects both and *excludes* the folder, which cancels
+``join``.
 
 These are the steps of ``start``, and what happens to a client's request during each:
 
@@ -135,9 +136,11 @@ _log = Logger(namespace="minicloud.identity.participation")  # Users' log filter
 
 
 class ClusterLifecycle:
-    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and IdentityHooks).
+    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and
+    IdentityHooks).
 
-    ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a StorageError if the disk fails.
+    ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a
+    StorageError if the disk fails.
     """
 
     def __init__(
@@ -320,7 +323,9 @@ class ClusterLifecycle:
         return reports
 
     def _on_choice_pending(self, decision: Decision) -> None:
-        """Reject requests while the cluster is unclear. With ``bootstrap_expect``, also start Raft."""
+        """Reject requests while the cluster is unclear. With ``bootstrap_expect``, also
+        start Raft.
+        """
         self._suspend(NodeCondition.WAITING, decision.reason)
         if decision.action is Action.EXPECT:
             self._ensure_taking_part()  # so that an existing cluster can add this node meanwhile
@@ -383,7 +388,9 @@ class ClusterLifecycle:
         return not status.cluster_id or (has_founded and status.last_log_index == 1)
 
     async def _load_backup_if_just_founded(self, backup: BootstrapBackup, reports: Sequence[MemberReport]) -> None:
-        """Load a backup into the newly founded cluster. After a crash, this is retried at the next start."""
+        """Load a backup into the newly founded cluster. After a crash, this is retried at the next
+        start.
+        """
         has_just_founded = self._node.cluster_id == backup.cluster_id and self._is_new
         if not has_just_founded:
             _log.warn("bootstrap_from is ignored: {reason}", reason=_why_backup_is_ignored(reports))
@@ -411,7 +418,9 @@ class ClusterLifecycle:
             self._links.listen(str(self._settings.raft_addr))
 
     def _ensure_taking_part(self) -> None:
-        """Accept peers, start consensus, and let the waiting requests go on. Calling this again changes nothing."""
+        """Accept peers, start consensus, and let the waiting requests go on. Calling this again
+        changes nothing.
+        """
         self._accept_peers()
         if not self._node.is_running:
             self._node.start(self._links)
@@ -439,7 +448,8 @@ class ClusterLifecycle:
         if self._node.is_running and self._node.claim_removal(configuration_index):
             own = self._node.raft.log.configuration.get(self._node.node_id)
             _log.warn(
-                "node {peer} says that this node was removed from the cluster. To add it again: cloudctl join {node} {address}",
+                "node {peer} says that this node was removed from the cluster. To add it again: "
+                "cloudctl join {node} {address}",
                 peer=node_id,
                 node=self._node.node_id,
                 address="RAFT_ADDR" if own is None else f"{own.raft_addr} --http-addr {own.http_addr}",
@@ -450,7 +460,9 @@ class ClusterLifecycle:
         self._begin_task("witness", self._witnesses.run)
 
     def _join_replace_or_remind(self) -> None:
-        """Begin the task that suits the data folder: ``join``, ``replace`` for a copy, or ``remind`` for a duplicate."""
+        """Begin the task that suits the data folder: ``join``, ``replace`` for a copy, or
+        ``remind`` for a duplicate.
+        """
         if not self.clone_detector.is_excluded:
             self._begin_task("join", self._joining.run)
             return
@@ -662,7 +674,9 @@ class ClusterLifecycle:
             self._links.abort_all()  # our learners may be voters of the other branch
 
     def _suspend_or_resume_as_stored(self) -> None:
-        """Suspend the node if a stored decision or a pause says so, and end any other suspension."""
+        """Suspend the node if a stored decision or a pause says so, and end any
+        other suspension.
+        """
         findings = self.foreign_clusters.known.suspended_for
         if branch_id := min(self.foreign_clusters.branch_ids, default=""):
             problem = old_copy_message(branch_id, findings[branch_id], str(self._settings.data_dir))
@@ -700,8 +714,9 @@ def _why_backup_is_ignored(reports: Sequence[MemberReport]) -> str:
     for each in reports:
         if each.cluster_id:
             return (
-                f"node {each.node_id} ({each.server}) is in cluster {each.cluster_id}, which this node joins. To create a new cluster "
-                "instead, stop all nodes of the existing one, delete this node's data folder, and start this node again"
+                f"node {each.node_id} ({each.server}) is in cluster {each.cluster_id}, which this node joins. "
+                "To create a new cluster instead, stop all nodes of the existing one, "
+                "delete this node's data folder, and start this node again"
             )
     return "the cluster exists already"
 

@@ -24,11 +24,14 @@ from minicloud.web.middleware.access import JOIN_PROOFS
 from minicloud.wire.fields import is_id
 
 STATUS_TIMEOUT_S = 1.0
-"""Timeout of a request for a member's status. A member responds at once, and a restart must not wait long for members that are
-down."""
+"""Timeout of a request for a member's status. A member responds at once, and a restart must not
+wait long for members that are down.
+"""
 
 JOIN_TIMEOUT_S = DEFAULT_TIMEOUT_S + 5.0
-"""Timeout of a join request: the leader's timeout for the membership change, plus some time for forwarding the request."""
+"""Timeout of a join request: the leader's timeout for the membership change, plus some time for
+forwarding the request.
+"""
 
 MAX_DETAIL_CHARACTERS = 300
 """Longest rejection reason that we log."""
@@ -96,7 +99,9 @@ class MemberClient:
         """The last result that was logged for each URL."""
 
     async def ask(self, others: Iterable[str] = ()) -> list[MemberReport]:
-        """Ask all members in join_url which cluster they belong to. ``others`` are further base URLs to ask."""
+        """Ask all members in join_url which cluster they belong to. ``others`` are further base
+        URLs to ask.
+        """
         bases = dict.fromkeys((*self._bases, *others))
         return list(
             await gatherResults([Deferred.fromCoroutine(self._ask(base)) for base in bases], consumeErrors=True)
@@ -136,7 +141,9 @@ class MemberClient:
         )
 
     async def configurations(self, reports: Iterable[MemberReport]) -> list[ReportedConfiguration]:
-        """Ask the servers of these reports for their members. Leave out those that do not respond."""
+        """Ask the servers of these reports for their members. Leave out those that do
+        not respond.
+        """
         asked = [Deferred.fromCoroutine(self._configuration_of(report)) for report in reports]
         return [each for each in await gatherResults(asked, consumeErrors=True) if each is not None]
 
@@ -223,7 +230,8 @@ class MemberClient:
 
     async def _post_join(self, base: str, join: JoinRequest) -> ClientResponse:
         """Send a join request, and return the response. Raises RequestFailed."""
-        # A leader with version 0.1 rejects the field cluster_id, so a node without a cluster leaves it out.
+        # A leader with version 0.1 rejects the field cluster_id, so a node without a cluster leaves
+        # it out.
         fields = asdict(join, filter=lambda _, value: value != "")
         body = json.dumps(fields).encode("ascii")
         # During a token rotation, the member may accept only one of our tokens.

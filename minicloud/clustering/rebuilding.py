@@ -22,19 +22,24 @@ from minicloud.storage.identity import Identity, is_recovered_from, read_identit
 from minicloud.storage.records import read_record, write_record
 
 REBUILD_TIMEOUT_S = 15.0
-"""How long a node with a damaged data folder tries to join. This leaves the other nodes time to start and elect a leader."""
+"""How long a node with a damaged data folder tries to join. This leaves the other nodes time to
+start and elect a leader.
+"""
 
 _log = Logger(namespace="minicloud.identity.rebuilding")  # Users' log filters know this name.
 
 
 async def rebuild(files: Files, damage: Damaged, context: JoinContext) -> None:
-    """Replace a damaged data folder with an empty one, after the cluster has added this node as a new instance.
+    """Replace a damaged data folder with an empty one, after the cluster has added this node as a
+    new instance.
 
-    The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the node joins with
-    a new instance id, which takes the place of the old one. The damaged data is kept next to the new data.
+    The damage may have erased this node's last vote, so the node could vote twice in a term. To
+    prevent that, the node joins with a new instance id, which takes the place of the old one. The
+    damaged data is kept next to the new data.
 
-    Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the members in join_url belong to
-    another cluster, or if this node is a duplicate. The data is then left as it is.
+    Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the
+    members in join_url belong to another cluster, or if this node is a duplicate. The data is then
+    left as it is.
     """
     _log.warn("{problem}; this node asks its cluster to rebuild it", problem=damage.problem)
     until_s = context.reactor.seconds() + REBUILD_TIMEOUT_S

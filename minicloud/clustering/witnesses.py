@@ -67,7 +67,9 @@ class Witnesses:
         """The confirmed peers, each with the index of the witness's configuration."""
 
     def confirms(self, remote: RemotePeer) -> bool:
-        """Return whether a witness has listed the peer in a configuration after our committed one."""
+        """Return whether a witness has listed the peer in a configuration after our
+        committed one.
+        """
         committed_index, _committed = self._node.raft.committed_configuration
         return self._guests.get((remote.node_id, remote.instance_id), 0) > committed_index
 

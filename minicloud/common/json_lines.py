@@ -22,7 +22,9 @@ Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
 
 
 class Line(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
-    """Base of the structs for messages, entries and snapshots. They never form reference cycles, so ``gc=False`` is safe."""
+    """Base of the structs for messages, entries and snapshots. They never form reference cycles, so
+    ``gc=False`` is safe.
+    """
 
 
 class TaggedLine(Line, frozen=True, tag_field="type"):

@@ -3,8 +3,8 @@
 ``cloudctl status`` and the dashboard's banner show the result.
 
 ``observed`` holds what is known about a node, and ``liveness`` decides who leads and who is up.
-``quorum``, ``conflicts``, ``replicas``, ``maintenance``, ``access``, ``stability`` and ``slowness`` each
-look for one kind of trouble, and yield *findings*. The *verdict* is the most urgent finding.
+``quorum``, ``conflicts``, ``replicas``, ``maintenance``, ``access``, ``stability`` and ``slowness``
+each look for one kind of trouble, and yield *findings*. The *verdict* is the most urgent finding.
 ``causes`` explains the changes of leader.
 """
 

@@ -96,7 +96,10 @@ def _secrets(cluster: ClusterHealth) -> Iterator[Verdict]:
     links = {frozenset((node.node_id, peer)) for node in nodes for peer in node.status.failed_peers("wrong_secret")}
     if blamed := _blame(links, "secret", cluster.leader):
         text = " ".join(blamed.values())
-        step = f"Give {', '.join(blamed)} the cluster_secret of the others, or their auth_token if they have no cluster_secret."
+        step = (
+            f"Give {', '.join(blamed)} the cluster_secret of the others, "
+            "or their auth_token if they have no cluster_secret."
+        )
         tokenless = names(node for node in nodes if node.status.has_auth_token is False)
         if tokenless and any(node.status.has_auth_token for node in nodes):
             # Without a cluster_secret, the secret is derived from the token.
@@ -159,8 +162,8 @@ def _own_certificates(nodes: Sequence[Observed]) -> Iterator[Verdict]:
             texts.append(f"{node.node_id} cannot be asked: {node.certificate_refusal}.")
     if texts:
         step = (
-            "Give the node a valid certificate for the host of its advertise_addr, as with cloudctl init --renew or --move. "
-            "Until then, writes can fail while it leads."
+            "Give the node a valid certificate for the host of its advertise_addr, "
+            "as with cloudctl init --renew or --move. Until then, writes can fail while it leads."
         )
         yield Verdict("wrong_certificate", "warn", "Wrong certificate", " ".join(texts), step)
 
@@ -207,10 +210,16 @@ def _wrong_folders(cluster: ClusterHealth) -> Iterator[Verdict]:
     complaints = {peer for node in nodes for peer in node.status.failed_peers("wrong_instance")}
     if wrong := sorted(peer for peer in complaints if not cluster.is_up(peer)):
         text = f"The data folder of {', '.join(wrong)} is not the one that joined the cluster."
-        step = "Set data_dir to the original folder. If that is lost, start the node with an empty folder and with join_url."
+        step = (
+            "Set data_dir to the original folder. "
+            "If that is lost, start the node with an empty folder and with join_url."
+        )
         yield Verdict("wrong_data_folder", "bad", "Wrong data folder", text, step)
     elif clones := with_problem(nodes, "copy"):
-        step = "If the node also runs on another machine, stop the one that says this. An old clone rebuilds itself if it has a join_url."
+        step = (
+            "If the node also runs on another machine, stop the one that says this. "
+            "An old clone rebuilds itself if it has a join_url."
+        )
         yield Verdict("wrong_data_folder", "bad", "Wrong data folder", quote(clones), step)
     elif displaced := with_problem(nodes, "displaced"):
         step = "Stop the machine that says this. To use it again, give it another node_id and an empty data folder."
@@ -222,7 +231,9 @@ def _wrong_folders(cluster: ClusterHealth) -> Iterator[Verdict]:
 
 
 def _outsiders(nodes: Sequence[Observed]) -> Iterator[Verdict]:
-    """Yield findings about nodes that have not found their cluster yet, or cannot reach its leader."""
+    """Yield findings about nodes that have not found their cluster yet, or cannot reach
+    its leader.
+    """
     if waiting := with_problem(nodes, "waiting"):
         step = "Start the nodes that the message asks for. The cluster then forms by itself."
         yield Verdict("suspended", "bad", "Waiting for other nodes", quote(waiting), step)

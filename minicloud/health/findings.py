@@ -3,7 +3,8 @@
 A *finding* is one result of checking a cluster's health, such as "Disk full". It is represented by
 a :class:`Verdict`.
 
-Every title is listed beside its code under "Troubleshooting" in docs/operations.md, so that a reader of ``status`` can look it up.
+Every title is listed beside its code under "Troubleshooting" in docs/operations.md, so that a
+reader of ``status`` can look it up.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ unknown if the nodes name a leader, but that leader does not respond over HTTP, 
 respond to form a majority. A leader steps down when it loses its majority. Since this one still
 leads, the fault probably lies in the observer's HTTP connections, and a member that does not
 respond may well be up.
-"""
+"""  # noqa: E501, W505
 
 from __future__ import annotations
 
@@ -58,7 +58,9 @@ class ClusterHealth:
                     self._up[node.node_id] = None
 
     def is_up(self, node_id: str) -> bool | None:
-        """Return whether a member takes part in the cluster. None if that is unknown, or if it is not a member."""
+        """Return whether a member takes part in the cluster. None if that is unknown, or if it is
+        not a member.
+        """
         return self._up.get(node_id)
 
     @property

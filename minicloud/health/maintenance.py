@@ -73,7 +73,8 @@ def _disks(members: Sequence[Observed]) -> Iterator[Verdict]:
     if full := with_problem(members, "disk_full"):
         yield Verdict("disk_full", "bad", "Disk full", quote(full), step)
     texts = [
-        f"The disk of {node.node_id} has {size(node.status.disk_free_bytes or 0)} of {size(node.status.disk_total_bytes or 0)} free."
+        f"The disk of {node.node_id} has {size(node.status.disk_free_bytes or 0)} of "
+        f"{size(node.status.disk_total_bytes or 0)} free."
         for node in members
         if node not in full and _is_disk_nearly_full(node.status)
     ]
@@ -119,7 +120,10 @@ def _history(members: Sequence[Observed]) -> Iterator[Verdict]:
     ages_s = [node.status.history_cut_seconds_ago for node in members]
     if any(age_s is not None and age_s < HISTORY_CUT_WARNING_S for age_s in ages_s):
         text = "Within the last hour, the oldest versions were dropped for lack of room. They cannot be restored."
-        step = "Free some space on the disks, or raise the smallest max_store_bytes. The leader's log says which was short."
+        step = (
+            "Free some space on the disks, or raise the smallest max_store_bytes. "
+            "The leader's log says which was short."
+        )
         yield Verdict("history_cut", "warn", "History cut short", text, step)
 
 
@@ -138,7 +142,10 @@ def _crowding(cluster: ClusterHealth) -> Iterator[Verdict]:
 
 def _crowding_text(capacity: PlacesDocument, what: str) -> str:
     who_has = f"The token {capacity.owner} has" if capacity.owner else "Clients without an application's token have"
-    return f"There are {capacity.used:,} {what}, and there is room for {capacity.limit:,}. {who_has} {capacity.owner_used:,}."
+    return (
+        f"There are {capacity.used:,} {what}, and there is room for {capacity.limit:,}. "
+        f"{who_has} {capacity.owner_used:,}."
+    )
 
 
 def _files(members: Sequence[Observed]) -> Iterator[Verdict]:
@@ -183,5 +190,8 @@ def _versions(members: Sequence[Observed]) -> Iterator[Verdict]:
         if all(version.rpartition(".")[0] in SAME_FORMAT_RELEASES for version in versions):
             step = "Finish the upgrade or the downgrade, one node at a time. These versions read each other's data."
         else:
-            step = "Take a backup: the last node's upgrade may be irreversible. Then finish the upgrade, one node at a time."
+            step = (
+                "Take a backup: the last node's upgrade may be irreversible. "
+                "Then finish the upgrade, one node at a time."
+            )
         yield Verdict("mixed_versions", "warn", "Mixed versions", text, step)

@@ -57,7 +57,8 @@ def _quorum(cluster: ClusterHealth) -> Verdict:
         return Verdict("no_cluster", "unknown", "No cluster yet", "The node waits to be added to a cluster.", step)
     outdated = names(node for node in cluster.nodes if node.status.problem_code in MISSED_MEMBERS)
     if outdated and cluster.leader is None:
-        # The usual advice leads to ``cloudctl recover``, which would lose the newer members' writes.
+        # The usual advice leads to ``cloudctl recover``, which would lose the newer members'
+        # writes.
         text = f"There is no leader, and {outdated} may not know the current members."
         return Verdict(
             "no_quorum", "bad", "Quorum lost", text, "Start the missing members.", guide=GUIDES["unknown_members"]
@@ -193,7 +194,10 @@ def _broken_links(cluster: ClusterHealth) -> Iterator[Verdict]:
     ]
     if cluster.leader is not None and texts:
         text = " ".join([*texts, "If the leader fails, the election may fail."])
-        step = "Let every node reach the raft_addr of every other: check the firewalls. The nodes' logs say why a link fails."
+        step = (
+            "Let every node reach the raft_addr of every other: check the firewalls. "
+            "The nodes' logs say why a link fails."
+        )
         yield Verdict("broken_link", "warn", "Broken link", text, step)
 
 

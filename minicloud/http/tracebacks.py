@@ -1,8 +1,9 @@
 """Frees the memory of a failed request at once, without waiting for the garbage collector.
 
-If a coroutine awaits a Deferred that fails or is cancelled, the traceback gets a frame of Twisted's that refers to the error. That
-reference cycle keeps all frames of the traceback, with the request's body and whatever was parsed from it. The garbage collector counts
-objects, not bytes, so it may not run before hundreds of megabytes have piled up.
+If a coroutine awaits a Deferred that fails or is cancelled, the traceback gets a frame of Twisted's
+that refers to the error. That reference cycle keeps all frames of the traceback, with the request's
+body and whatever was parsed from it. The garbage collector counts objects, not bytes, so it may not
+run before hundreds of megabytes have piled up.
 """
 
 from __future__ import annotations

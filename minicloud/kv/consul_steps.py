@@ -20,7 +20,9 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record, RecordExtras, extras_of
 
 MAX_TREE_KEYS = MAX_DELETED_KEYS
-"""Limit on the keys that the ``get-tree`` and ``delete-tree`` steps of one command cover together."""
+"""Limit on the keys that the ``get-tree`` and ``delete-tree`` steps of one command
+cover together.
+"""
 
 
 @define(eq=False)

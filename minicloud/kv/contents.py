@@ -30,7 +30,8 @@ class Contents:
         """Add the next records. The dict itself is kept, not a copy.
 
         Raises:
-            ValueError: the keys are not in order, or do not come after those added before. Nothing was added.
+            ValueError: the keys are not in order, or do not come after those added before. Nothing
+                was added.
         """
         if not records:
             return
@@ -51,8 +52,9 @@ class Contents:
 class Staged(Contents):
     """The keys of a restore in progress. They become readable when the Restore command is applied.
 
-    Staged records have revision 0, because the revision of the Restore is not known yet. They keep revision 0 afterwards, because
-    updating a million records would take too long. Reads fill in the real revision, see :func:`restored`.
+    Staged records have revision 0, because the revision of the Restore is not known yet. They keep
+    revision 0 afterwards, because updating a million records would take too long. Reads fill in the
+    real revision, see :func:`restored`.
     """
 
     restore_id: str
@@ -83,5 +85,7 @@ def restored(record: Record, revision: int) -> Record:
 
 
 def byte_size(records: Block) -> int:
-    """Return the total size of keys (as UTF-8) and values, in bytes. ``join`` and ``map`` are used for speed."""
+    """Return the total size of keys (as UTF-8) and values, in bytes. ``join`` and ``map`` are used
+    for speed.
+    """
     return len("".join(records).encode("utf-8")) + sum(map(len, map(_value_of, records.values())))

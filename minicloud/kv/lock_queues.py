@@ -2,8 +2,9 @@
 
 A lock is a key with a ttl. When the lock is free, only the first waiter can acquire it. The store
 does not hand the lock over: the waiter must send an Acquire to take it. So a waiter that has died
-never gets the lock, and :mod:`minicloud.node.lock_waiters` removes that waiter from the queue. Waiting
-itself costs no log entries. A waiter is identified by its *ticket*, an id that the client chooses.
+never gets the lock, and :mod:`minicloud.node.lock_waiters` removes that waiter from the queue.
+Waiting itself costs no log entries. A waiter is identified by its *ticket*, an id that the client
+chooses.
 
 A client can also take a lock with a plain conditional Put, which ignores the queue. Mutual
 exclusion still holds between such clients and the clients that queue.

@@ -1,7 +1,7 @@
 """Ranges of keys in the store's order.
 
-Keys are ordered by their UTF-8 bytes. Python compares strings by code point, which gives the same order (RFC 3629,
-section 1). Keys with the same prefix are adjacent.
+Keys are ordered by their UTF-8 bytes. Python compares strings by code point, which gives the same
+order (RFC 3629, section 1). Keys with the same prefix are adjacent.
 """
 
 from __future__ import annotations
@@ -12,11 +12,14 @@ _LAST_CHARACTER = "\U0010ffff"
 
 
 def end_of_prefix(prefix: str) -> str | None:
-    """Return the smallest string that sorts after every string with that prefix, or None if there is none.
+    """Return the smallest string that sorts after every string with that prefix, or None if there
+    is none.
 
-    The result is the prefix with its last character incremented. A trailing U+10FFFF cannot be incremented, so it is removed first.
+    The result is the prefix with its last character incremented. A trailing U+10FFFF cannot be
+    incremented, so it is removed first.
 
-    Use the result only for comparisons. It may end in a lone surrogate, which sorts correctly but is not valid in a key.
+    Use the result only for comparisons. It may end in a lone surrogate, which sorts correctly but
+    is not valid in a key.
     """
     kept = prefix.rstrip(_LAST_CHARACTER)
     return kept[:-1] + chr(ord(kept[-1]) + 1) if kept else None

@@ -123,7 +123,9 @@ class DiskTrouble:
     # Halting
 
     def check_folder(self) -> None:
-        """Halt the node if a file of its data folder is lost. Pause it if the files cannot be checked."""
+        """Halt the node if a file of its data folder is lost. Pause it if the files cannot be
+        checked.
+        """
         try:
             self._halt_if_data_is_lost()
         except FolderUnreachable as error:

@@ -2,9 +2,9 @@
 
 Each lock has a queue of *tickets*. A ticket is an id that a client sends with its requests, so that
 it keeps its place from one request to the next. The queues are in the store
-(:mod:`minicloud.kv.lock_queues`), so their order survives elections. Only the leader knows which tickets
-have a waiting request. If a ticket has had no request for a while, the leader removes it from the
-queue, because its client has died or has given up without leaving the queue.
+(:mod:`minicloud.kv.lock_queues`), so their order survives elections. Only the leader knows which
+tickets have a waiting request. If a ticket has had no request for a while, the leader removes it
+from the queue, because its client has died or has given up without leaving the queue.
 
 The first waiter's Acquire is proposed *early*, right behind the holder's release, so that both
 commit in one round trip. The early Acquire is an ordinary log entry. The store still checks the
@@ -279,7 +279,8 @@ class LockWaiters:
         """Return whether a node that does not lead stops waiting for the outcome of an Acquire."""
         if request.early_since_s is not None:
             return now >= request.early_since_s + STRANDED_S
-        # A younger Acquire may not be in the log. It then soon fails with the better error NotLeader.
+        # A younger Acquire may not be in the log. It then soon fails with the better error
+        # NotLeader.
         return self._driver.contact.is_lost and now > request.proposed_s + NO_LEADER_TIMEOUT_S
 
     def _remove_absent(self, key: str, since_s: dict[Waiter, float], now: float) -> None:

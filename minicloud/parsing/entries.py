@@ -49,7 +49,9 @@ _IGNORED_FIELDS = ("lease", "revision", "create_revision", "version", "size_byte
 
 
 class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """A key with its value. The line's revisions and version are ignored: the store assigns new ones."""
+    """A key with its value. The line's revisions and version are ignored: the store assigns new
+    ones.
+    """
 
     key: str
     value: str | None = None

@@ -1,4 +1,6 @@
-"""Parses JSON that people have written. Numbers stay as they are written: ``1.10`` is not ``1.1``."""
+"""Parses JSON that people have written. Numbers stay as they are written: ``1.10`` is
+not ``1.1``.
+"""
 
 from __future__ import annotations
 
@@ -159,7 +161,9 @@ def dump(value: Any) -> str:
 
 
 def dump_in_pieces(value: Any) -> Iterator[str]:
-    """Yield the text of :func:`dump` piece by piece, so that the caller can stop when it gets too long."""
+    """Yield the text of :func:`dump` piece by piece, so that the caller can stop when it gets too
+    long.
+    """
     if isinstance(value, bytes):
         raise BadInput("expected text, not !!binary, which JSON cannot hold")
     if isinstance(value, dict):

@@ -121,7 +121,8 @@ def encoding_of(data: bytes) -> str:
 
 
 class Recoder:
-    """Turns text that arrives in pieces into UTF-8 without a byte order mark, with ``\\n`` as the line end.
+    """Turns text that arrives in pieces into UTF-8 without a byte order mark, with ``\\n`` as the
+    line end.
 
     Invalid input does not raise an error here, but becomes invalid UTF-8. The parser then raises
     the error, because only the parser knows the line number.
@@ -309,7 +310,9 @@ class TextFile:
                 yield number, line
 
     def text(self) -> str:
-        """Return the whole text, in which every line has a line end. Raises BadInput and OSError."""
+        """Return the whole text, in which every line has a line end. Raises BadInput
+        and OSError.
+        """
         return decode(self._joined_lines())
 
     def _joined_lines(self) -> bytearray:
@@ -344,7 +347,9 @@ def reject_garbled(line: bytes, number: int = 0) -> None:
 
 
 def _is_real_word(word: bytes, code_page: str) -> bool:
-    """Return whether a word is real text that only looks garbled, like ``Íñigo`` or ``NESCAFÉ®``."""
+    """Return whether a word is real text that only looks garbled, like ``Íñigo`` or
+    ``NESCAFÉ®``.
+    """
     stem = word.decode("utf-8", "replace").rstrip(_WORD_ENDS).replace("\u2019", "")
     ascii_letters = stem.encode("ascii", "ignore")
     if not _is_spelled_like_word(stem) or len(ascii_letters) <= 1:

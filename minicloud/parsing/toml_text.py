@@ -87,7 +87,8 @@ def _parse(text: str) -> dict[str, Any]:
 
 
 def _check_nesting(text: str) -> None:
-    """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the memory.
+    """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the
+    memory.
 
     For each part of a name, tomllib keeps the whole path to that part, which begins with the name
     of the section. So the cost of a name is its number of parts times the length of that path.

@@ -1,6 +1,7 @@
 """Limits how far the aliases of a YAML file may expand (the "billion laughs" attack).
 
-An alias repeats a part of the file, and that part may have aliases of its own. So ten lines can stand for billions of values::
+An alias repeats a part of the file, and that part may have aliases of its own. So ten lines can
+stand for billions of values::
 
     a: &a [x, x, x, x, x, x, x, x, x, x]
     b: &b [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]

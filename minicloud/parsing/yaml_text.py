@@ -47,7 +47,8 @@ _REASONS = {
     "escape": f"in double quotes, a backslash begins an escape; {_QUOTE_IT}",
     "'\\t' that cannot start": "use spaces, not tabs",
     "cannot start any token": f"a value cannot begin with this character; {_QUOTE_IT}",
-    "while parsing a flow": "a value that begins with [ or { is a list or a mapping; put [::1]:9001 or ${NAME} in single quotes, "
+    "while parsing a flow": "a value that begins with [ or { is a list or a mapping; "
+    "put [::1]:9001 or ${NAME} in single quotes, "
     "and check the commas and brackets",
     "could not find expected ':'": "expected NAME: value, with a space after the colon",
     "while scanning a quoted scalar": "expected a closing quote",

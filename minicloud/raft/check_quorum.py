@@ -48,7 +48,9 @@ def _is_responsive(raft: State, node_id: str) -> bool:
 
 
 def _may_wait(raft: State, lead: Leadership) -> bool:
-    """Return whether this leader is new, and the voters that receive data would complete a majority."""
+    """Return whether this leader is new, and the voters that receive data would complete a
+    majority.
+    """
     if raft.commit_index >= lead.term_start_index:
         return False
     since_tick = raft.tick_count - PATIENT_TIMEOUTS * raft.settings.election_timeout_ticks[0]

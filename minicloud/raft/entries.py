@@ -20,18 +20,24 @@ class EntryKind(enum.Enum):
     NO_OP = "no_op"
     """Appended by a new leader, so that entries of earlier terms can commit (paper, section 8)."""
     CONFIGURATION = "configuration"
-    """``configuration`` is in force as soon as the entry is in the log, committed or not (thesis, section 4.1)."""
+    """``configuration`` is in force as soon as the entry is in the log, committed or not (thesis,
+    section 4.1).
+    """
 
 
 class Entry(Struct, frozen=True, gc=False, omit_defaults=True):
-    """One entry of the replicated log. Two entries with the same index and term are identical (Log Matching)."""
+    """One entry of the replicated log. Two entries with the same index and term are identical (Log
+    Matching).
+    """
 
     term: int
     """Term of the leader that created it, from 1. Never decreases along a log."""
     index: int
     """Position in the log, from 1, without gaps."""
     data: Any = None
-    """The command if ``kind`` is COMMAND, otherwise None. This package only calls ``len`` on it, to get its size in bytes."""
+    """The command if ``kind`` is COMMAND, otherwise None. This package only calls ``len`` on it, to
+    get its size in bytes.
+    """
     kind: EntryKind = EntryKind.COMMAND
     configuration: Configuration | None = None
     """The new configuration if ``kind`` is CONFIGURATION, otherwise None."""
@@ -42,24 +48,32 @@ class Batch(Struct, frozen=True, gc=False):
 
     entries: Sequence[Entry]
     encoded: bytes = b""
-    """The entries as they are sent and stored. Empty if they are not encoded yet; they are then encoded when needed."""
+    """The entries as they are sent and stored. Empty if they are not encoded yet; they are then
+    encoded when needed.
+    """
     size_bytes: int = 0
     """Sum of ``log.entry_bytes`` over the entries."""
 
 
 @frozen
 class HardState:
-    """The state that must be on stable storage before a server responds (paper, figure 2, "Persistent state")."""
+    """The state that must be on stable storage before a server responds (paper, figure 2,
+    "Persistent state").
+    """
 
     current_term: int = 0
     """Latest term seen, from 0. Never decreases."""
     voted_for: str = ""
-    """The node that this server voted for in ``current_term``, or empty. Set at most once a term."""
+    """The node that this server voted for in ``current_term``, or empty. Set at most once
+    a term.
+    """
 
 
 @frozen
 class SnapshotMeta:
-    """Describes a snapshot. It replaces the log up to and including ``index`` (paper, section 7)."""
+    """Describes a snapshot. It replaces the log up to and including ``index`` (paper,
+    section 7).
+    """
 
     index: int
     """Last included index: the last entry that the snapshot covers."""
@@ -68,5 +82,6 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index at which ``configuration`` took effect, usually the index of its entry. A cluster created from a backup or by
-    recovery has no entry for its first configuration."""
+    """Log index at which ``configuration`` took effect, usually the index of its entry. A cluster
+    created from a backup or by recovery has no entry for its first configuration.
+    """

@@ -27,11 +27,13 @@ class ReceivedChunk(Struct, frozen=True, gc=False):
 class Ready(Struct, frozen=True):
     """One set of effects. Either all of the effects need the disk, or none of them do.
 
-    The driver sends, saves and applies in the order of these fields. Then it calls ``advance``, or ``retract`` if the disk
-    is full. After ``advance``, it deals with the reads and with ``snapshots_wanted``.
+    The driver sends, saves and applies in the order of these fields. Then it calls ``advance``, or
+    ``retract`` if the disk is full. After ``advance``, it deals with the reads and with
+    ``snapshots_wanted``.
 
-    Invariant: a vote or an acknowledgement is sent only after the state that it reports is on disk. AppendEntries may be sent
-    earlier, so the leader and its followers save in parallel (thesis, section 10.2.1).
+    Invariant: a vote or an acknowledgement is sent only after the state that it reports is on disk.
+    AppendEntries may be sent earlier, so the leader and its followers save in parallel (thesis,
+    section 10.2.1).
     """
 
     messages_before_sync: Sequence[Envelope] = ()
@@ -51,4 +53,6 @@ class Ready(Struct, frozen=True):
     """Ids of reads that will not be confirmed. The driver requests them again with a new id."""
     chunks: Sequence[ReceivedChunk] = ()
     snapshots_wanted: Sequence[str] = ()
-    """Followers that need entries which the leader has compacted. The driver sends each of them the newest snapshot."""
+    """Followers that need entries which the leader has compacted. The driver sends each of them the
+    newest snapshot.
+    """

@@ -33,7 +33,9 @@ def ignore(raft: State, sender: str, message: object) -> None:
 
 
 def second_leader(raft: State, sender: str, message: object) -> None:
-    """Reject a second leader in our own term, which would violate Election Safety (paper, figure 3)."""
+    """Reject a second leader in our own term, which would violate Election Safety (paper, figure
+    3).
+    """
     raise ProtocolViolation(f"{sender} claims to lead term {raft.current_term}, in which {raft.node_id} leads")
 
 
@@ -53,6 +55,7 @@ _heartbeat = replication.on_heartbeat
 _install = replication.on_install_snapshot
 
 # fmt: off
+# ruff: disable[E501, W505]
 _ROWS: dict[type, dict[Role, Reaction]] = {
     # message                    follower            pre-candidate               candidate               leader
     PreVoteRequest:       _row(_pre_vote,          _pre_vote,                  _pre_vote,              _pre_vote),
@@ -69,6 +72,7 @@ _ROWS: dict[type, dict[Role, Reaction]] = {
     ReadIndexRequest:     _row(reads.reject,       reads.reject,               reads.reject,           reads.on_request),
     ReadIndexReply:       _row(reads.on_reply,     ignore,                     ignore,                 ignore),
 }
+# ruff: enable[E501, W505]
 # fmt: on
 
 REACTIONS: dict[tuple[Role, type], Reaction] = {

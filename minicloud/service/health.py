@@ -1,7 +1,8 @@
-"""``python -m minicloud.service.health [URL]`` checks whether a node is alive. Containers use it as their health check.
+"""``python -m minicloud.service.health [URL]`` checks whether a node is alive. Containers use it as
+their health check.
 
-Exits with 0 if the URL returns status 200, otherwise with 1 and one line with the reason. Without a URL, it checks the node
-in this container, whether that serves HTTP or HTTPS.
+Exits with 0 if the URL returns status 200, otherwise with 1 and one line with the reason. Without a
+URL, it checks the node in this container, whether that serves HTTP or HTTPS.
 """
 
 from __future__ import annotations
@@ -48,7 +49,8 @@ def _status_with_any_scheme(url: str) -> int:
 
 
 def _status(url: str) -> int:
-    # The environment of a container may name a proxy, but a proxy cannot reach the container's loopback address.
+    # The environment of a container may name a proxy, but a proxy cannot reach the container's
+    # loopback address.
     handlers: list[urllib.request.BaseHandler] = [urllib.request.ProxyHandler({})]
     if urlsplit(url).hostname in _OWN_HOSTS:
         # Skip verification: the certificate names the host that clients use, not the loopback

@@ -1,4 +1,6 @@
-"""Checks that the leader answers at the HTTP address to which this node forwards and redirects writes."""
+"""Checks that the leader answers at the HTTP address to which this node forwards and redirects
+writes.
+"""
 
 from __future__ import annotations
 

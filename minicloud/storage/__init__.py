@@ -1,8 +1,8 @@
 """A node's data on disk: its identity, its term and vote, its log, and its snapshots.
 
-:class:`~minicloud.storage.storage.Storage` is the interface of this package. It reaches the disk only through
-:class:`~minicloud.storage.fs.files.Files`, so that tests can simulate a disk that fails or loses power.
-``wal`` has the write-ahead log, and ``fs`` has the access to files.
+:class:`~minicloud.storage.storage.Storage` is the interface of this package. It reaches the disk
+only through :class:`~minicloud.storage.fs.files.Files`, so that tests can simulate a disk that
+fails or loses power. ``wal`` has the write-ahead log, and ``fs`` has the access to files.
 
 The data folder::
 
@@ -17,12 +17,12 @@ The data folder::
 
 Four rules make a crash harmless at any moment:
 
-- A file is written as ``.tmp`` and synced. Only then is it renamed, and its folder synced. A renamed file does not change,
-  except that records are appended to the newest log segment.
-- Every record has a checksum over its bytes *and its position*, so a record that the disk wrote to the wrong place is
-  detected.
-- Each log record stores how much of its segment was already synced. A restart uses this number to tell damage from a torn
-  write: see :mod:`minicloud.storage.wal.segment`.
+- A file is written as ``.tmp`` and synced. Only then is it renamed, and its folder synced. A
+  renamed file does not change, except that records are appended to the newest log segment.
+- Every record has a checksum over its bytes *and its position*, so a record that the disk wrote to
+  the wrong place is detected.
+- Each log record stores how much of its segment was already synced. A restart uses this number to
+  tell damage from a torn write: see :mod:`minicloud.storage.wal.segment`.
 - An old file is removed only once its replacement is durable. Log segments are removed in order,
   the oldest first.
-"""
+"""  # noqa: E501, W505

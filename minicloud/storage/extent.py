@@ -13,9 +13,10 @@ has run on the folder.
 
 So a node cannot notice these losses by itself:
 
-- The end of the newest segment is damaged after a crash or a power loss. That looks like a torn write.
-- After a crash or a power loss, ``hard_state`` is replaced by an older copy, which was made since the
-  node last started, and the log has no entry from a later term.
+- The end of the newest segment is damaged after a crash or a power loss. That looks like a torn
+  write.
+- After a crash or a power loss, ``hard_state`` is replaced by an older copy, which was made since
+  the node last started, and the log has no entry from a later term.
 - The same happens after a clean stop, but the disk was too full to update this file.
 - This file is lost, too, or the whole folder is replaced by an older copy.
 """

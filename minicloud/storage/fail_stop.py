@@ -10,9 +10,10 @@ from minicloud.storage.errors import StorageFailed
 class FailStop:
     """Guards every use of the disk: ``with fail_stop: …``.
 
-    The first OSError in the block becomes StorageFailed, and every later use raises StorageFailed, too. A failed sync is not
-    retried: the system may have dropped the data that it could not write, and would then report the next sync as a
-    success (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020).
+    The first OSError in the block becomes StorageFailed, and every later use raises StorageFailed,
+    too. A failed sync is not retried: the system may have dropped the data that it could not write,
+    and would then report the next sync as a success (Rebello et al., "Can Applications Recover from
+    fsync Failures?", USENIX ATC 2020).
     """
 
     def __init__(self, folder: str) -> None:

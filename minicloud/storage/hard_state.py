@@ -30,7 +30,8 @@ def read_hard_state(files: Files) -> HardState:
     """Return the term and the vote on disk.
 
     Raises:
-        Damaged: they are missing (without them a node could vote twice), or differ from what was written.
+        Damaged: they are missing (without them a node could vote twice), or differ from what was
+            written.
         UnsupportedFormat: a later version wrote them.
     """
     file = files.describe(HARD_STATE_FILE)

@@ -23,7 +23,8 @@ whole snapshot would block the node, and a single step would defeat the system's
 
 
 class Scrubber:
-    """Checks the snapshot and the log's segments, and remembers the damaged ones until they are gone.
+    """Checks the snapshot and the log's segments, and remembers the damaged ones until they are
+    gone.
 
     No file stays open between two steps, because Windows could then neither remove nor replace it.
     A failed read does not stop the node, whose memory may be the last good copy of the data.
@@ -66,7 +67,8 @@ class Scrubber:
         return paths
 
     def check(self, file: DurableSnapshot | Segment) -> Generator[None, None, bool]:
-        """Read a file in steps, and return whether it is damaged. Stop early if it becomes obsolete.
+        """Read a file in steps, and return whether it is damaged. Stop early if it becomes
+        obsolete.
 
         Raises OSError if the file cannot be read now, which says nothing about its content.
         """

@@ -2,8 +2,8 @@
 
 The package ``routes`` contains the routes, one module for each subject. The module ``routing``
 registers them with Klein. ``site`` checks each request, and then lets Klein run the route's
-function. ``middleware`` checks tokens, hosts and headers, ``options`` parses query strings, and ``problems``
-turns errors of the node and the store into HTTP errors.
+function. ``middleware`` checks tokens, hosts and headers, ``options`` parses query strings, and
+``problems`` turns errors of the node and the store into HTTP errors.
 
 The routes reach the store through ``reading`` and ``writing``, and use ``points_in_time`` to read
 the history. The other sub-packages hold more code that several routes share:

@@ -29,20 +29,27 @@ class WebSettings:
     """The settings of the routes. They have been validated already."""
 
     advertise_addr: str
-    """``host:port`` at which others reach this node over HTTP. Requests may use this host name in their ``Host`` header."""
+    """``host:port`` at which others reach this node over HTTP. Requests may use this host name in
+    their ``Host`` header.
+    """
     auth_token: str = ""
     """The bearer token for writes and admin requests. If it is empty, these requests need no token.
     ``Site.use_secrets`` replaces the token while the node is running.
     """
     member_proof: str = ""
-    """Secret that members send with forwarded requests, so that a leader at its connection limit still serves them. If empty, no
-    request counts as coming from a member."""
+    """Secret that members send with forwarded requests, so that a leader at its connection limit
+    still serves them. If empty, no request counts as coming from a member.
+    """
     auth_reads: bool = False
     """Whether reading keys also needs the token."""
     allowed_hosts: tuple[str, ...] = ()
-    """Names accepted in ``Host`` in addition to IP addresses, ``localhost`` and the host of ``advertise_addr``."""
+    """Names accepted in ``Host`` in addition to IP addresses, ``localhost`` and the host of
+    ``advertise_addr``.
+    """
     forward_writes: bool = False
-    """Whether a follower forwards writes (``follower_writes: forward``) instead of redirecting them with a 307."""
+    """Whether a follower forwards writes (``follower_writes: forward``) instead of redirecting them
+    with a 307.
+    """
     max_value_bytes: int = DEFAULT_MAX_VALUE_BYTES
     """Largest value, in bytes."""
     tls: bool = False
@@ -89,9 +96,13 @@ class Instruments:
     operations: Operations = Factory(Operations)
     on_requests: RequestsFinished = do_nothing
     rates: Rates | None = None
-    """The rates that ``/events`` shows. To include applied writes, the caller must report them to ``rates.applied``."""
+    """The rates that ``/events`` shows. To include applied writes, the caller must report them to
+    ``rates.applied``.
+    """
     metrics_page: Callable[[str], tuple[str, Callable[[], bytes]]] = lambda accept: ("text/plain", bytes)
-    """Takes the ``Accept`` header; returns the content type of ``/metrics`` and a function that builds its body."""
+    """Takes the ``Accept`` header; returns the content type of ``/metrics`` and a function that
+    builds its body.
+    """
     describe_process: Callable[[RaftStatusDocument], object] = do_nothing
     """Fills in the parts of the status that the Node does not know, such as memory use and disk
     space."""

@@ -1,4 +1,6 @@
-"""The ``minicloud`` command of twistd and twist. Twisted imports the named module only when the command is used."""
+"""The ``minicloud`` command of twistd and twist. Twisted imports the named module only when the
+command is used.
+"""
 
 from twisted.application.service import ServiceMaker
 

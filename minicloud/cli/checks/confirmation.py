@@ -1,5 +1,5 @@
-"""Shows what ``undo``, ``apply``, ``edit``, ``copy`` or ``move`` will change, asks for confirmation,
-and then makes exactly those changes.
+"""Shows what ``undo``, ``apply``, ``edit``, ``copy`` or ``move`` will change, asks for
+confirmation, and then makes exactly those changes.
 
 The *plan* is the result of a dry run. The real request refers to the plan, and the node refuses the
 request if the changes would now be different.
@@ -175,7 +175,9 @@ class Confirmation:
         undo_remarks.warn_of_only_copies(planned)
 
     def _most_important(self, changes: tuple[KeyChange, ...], limit: int | None) -> tuple[KeyChange, ...]:
-        """Return up to ``limit`` changes. A shortened copy or move begins with the values that it destroys."""
+        """Return up to ``limit`` changes. A shortened copy or move begins with the values that it
+        destroys.
+        """
         if self.names is None or limit is None or len(changes) <= limit:
             return changes[:limit]
 

@@ -24,14 +24,18 @@ MAX_NAMED_AUTHORS = 10
 """If more authors have made changes, only those with the most similar names are shown."""
 
 MAX_NEIGHBOUR_PAGES = 10
-"""How many pages of names a delete lists for its warning. More would delay the delete noticeably."""
+"""How many pages of names a delete lists for its warning. More would delay the
+delete noticeably.
+"""
 
 MAX_LOOKED_UP_KEYS = 20
 """How many keys of a revision are looked up in the history, one by one, to recognize a move."""
 
 
 def other_authors(ctl: Invocation, by: str, *, key: str | None, prefix: str | None, since: str | None) -> str:
-    """Return a hint that lists the authors of recent changes, or ``""`` if ``by`` is one of them."""
+    """Return a hint that lists the authors of recent changes, or ``""`` if ``by`` is one
+    of them.
+    """
     from minicloud.client import ClientError
 
     authors: list[str] = []

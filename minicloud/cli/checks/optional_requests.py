@@ -1,4 +1,6 @@
-"""Requests that a command needs only for a hint or a warning. They must neither fail it nor hold it up."""
+"""Requests that a command needs only for a hint or a warning. They must neither fail it nor hold it
+up.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,8 @@ _Result = TypeVar("_Result")
 
 
 def hint_timeout_s(ctl: Invocation) -> float:
-    """Return the timeout for a hint's next request, which counts within the command's ``--timeout``.
+    """Return the timeout for a hint's next request, which counts within the command's
+    ``--timeout``.
 
     Use ``OptionalRequests`` instead for a warning of lost data, and after a question or other long
     work, when no time may be left.

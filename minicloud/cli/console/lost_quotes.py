@@ -10,7 +10,8 @@ from __future__ import annotations
 import re
 import sys
 
-# A pipe in PowerShell 5.1 passes only ASCII, and its > writes UTF-16, which put would store as it is.
+# A pipe in PowerShell 5.1 passes only ASCII, and its > writes UTF-16, which put would store as it
+# is.
 HOW_TO_KEEP_QUOTES = """\
 To keep the quotes, give --prompt or '@value.txt' in place of the value. In PowerShell, this writes that file:
   [IO.File]::WriteAllText("$PWD/value.txt", 'VALUE')"""
@@ -36,13 +37,15 @@ def has_lost_quotes(value: str) -> bool:
     """Return whether ``value`` is an argument of this process that had double quotes inside."""
     if value.startswith(("@", "--")):  # In @"my file" and --note="my note", the quotes are delimiters.
         return False
-    # An escaped quote arrives whole. A backslash stands in for it, so that the quotes around it stay apart.
+    # An escaped quote arrives whole. A backslash stands in for it, so that the quotes around it
+    # stay apart.
     arguments = _ARGUMENT.findall(_ESCAPE.sub(r"\\", command_line()))
     return any(_has_inner_quotes(raw) and _without_quoting(raw) == _without_quoting(value) for raw in arguments)
 
 
 def _has_inner_quotes(raw: str) -> bool:
-    """Return whether a raw argument has quotes that neither enclose it nor stand for a literal quote.
+    """Return whether a raw argument has quotes that neither enclose it nor stand for a literal
+    quote.
 
     Three quotes in a row stand for one. So do two, if the argument is enclosed in quotes.
     """

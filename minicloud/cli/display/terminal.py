@@ -11,7 +11,9 @@ DEFAULT_WIDTH = 80
 
 
 def has_colors(stream: TextIO) -> bool:
-    """Return whether stdout or stderr is a terminal that shows colours, and the user has not turned them off."""
+    """Return whether stdout or stderr is a terminal that shows colours, and the user has not turned
+    them off.
+    """
     return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 

@@ -16,7 +16,9 @@ from minicloud.cli.reactor_thread import each, wait
 
 
 def hint_at_changed_value(ctl: Invocation, file: DraftFile, hiding: Sequence[str]) -> str:
-    """Tell the user of a colleague's write, and let the suggested ``put`` replace only that write."""
+    """Tell the user of a colleague's write, and let the suggested ``put`` replace only
+    that write.
+    """
     from minicloud.client import ClientError
 
     (key,) = file.draft.values
@@ -58,7 +60,8 @@ def _overtaken_keys(ctl: Invocation, draft: Draft, kept: Changes) -> list[str]:
                 revisions[name] = item.revision
                 values[name] = item.value
     changed = [name for name in seen if revisions[name] != seen[name]]
-    # If a key already has the user's value, the change may be our own write, whose response was lost.
+    # If a key already has the user's value, the change may be our own write, whose response was
+    # lost.
     return [draft.prefix + name for name in changed if values.get(name) != kept.values.get(name)]
 
 

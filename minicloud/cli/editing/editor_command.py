@@ -132,7 +132,9 @@ def _name(words: list[str]) -> str:
 
 
 def _needs_shell(line: str, first_word: str) -> bool:
-    """A shell is the last resort, because it would alter arguments such as sed's ``s/a/pa$word/``."""
+    """A shell is the last resort, because it would alter arguments such as sed's
+    ``s/a/pa$word/``.
+    """
     if sys.platform == "win32" or shutil.which(first_word):
         return False
     return bool(_EXPANSION_OR_ASSIGNMENT.search(line) or _SHELL_SCRIPT.search(line))

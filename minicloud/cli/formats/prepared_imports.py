@@ -16,7 +16,9 @@ _encode = msgspec.json.Encoder().encode
 
 
 class PreparedImport:
-    """The lines to send. They are kept in a temporary file, because there may be gigabytes of them."""
+    """The lines to send. They are kept in a temporary file, because there may be gigabytes
+    of them.
+    """
 
     def __init__(self, lines: IO[bytes]) -> None:
         self.lines = lines

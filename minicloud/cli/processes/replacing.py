@@ -17,7 +17,8 @@ if sys.platform == "win32":
     def replace_with(program: Sequence[str], environment: Mapping[str, str]) -> int:
         """Run the program, and return its status. Raises click.ClickException.
 
-        Windows cannot replace a process. So cloudctl waits, and the program dies if cloudctl is killed.
+        Windows cannot replace a process. So cloudctl waits, and the program dies if cloudctl is
+        killed.
         """
         # Ignore Ctrl+C and Ctrl+Break. The console also sends them to the program, which decides
         # how to react.

@@ -51,7 +51,9 @@ class Authority:
 
     @classmethod
     def create(cls, now: datetime) -> Authority:
-        """Return a new CA. Its name is unique, so that one file can hold the CAs of several clusters."""
+        """Return a new CA. Its name is unique, so that one file can hold the CAs of several
+        clusters.
+        """
         key = new_key()
         name = f"minicloud CA {secrets.token_hex(4)}"
         builder = _builder(name, key.public_key(), now, now + CA_LIFETIME).issuer_name(_common_name(name))
@@ -60,7 +62,9 @@ class Authority:
 
     @classmethod
     def load(cls, certificate: x509.Certificate, key_pem: bytes) -> Authority:
-        """Return the CA with this key. Raises ValueError, or TypeError for a key with a passphrase."""
+        """Return the CA with this key. Raises ValueError, or TypeError for a key with
+        a passphrase.
+        """
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
             raise ValueError("the key does not belong to the certificate")
@@ -128,7 +132,9 @@ def fits_in_certificate(host: str) -> bool:
 
 
 def names_in(certificate: x509.Certificate) -> list[x509.GeneralName]:
-    """Return the hosts or the node for which a certificate is valid. Raises x509.ExtensionNotFound."""
+    """Return the hosts or the node for which a certificate is valid. Raises
+    x509.ExtensionNotFound.
+    """
     return list(certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
 
 

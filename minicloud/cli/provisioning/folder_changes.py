@@ -52,7 +52,9 @@ _NOT_FINISHED = "The change is not finished: remove the cause, and run the same 
 
 @define
 class FolderChange:
-    """What one run of ``init`` changes. All paths are relative to the cluster's folder, with ``/``."""
+    """What one run of ``init`` changes. All paths are relative to the cluster's folder,
+    with ``/``.
+    """
 
     new_folders: dict[str, dict[str, bytes]] = Factory(dict)
     """Maps the name of each new folder to its files, as a dict from file name to content."""
@@ -74,7 +76,8 @@ class FolderChange:
 
 
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
-    """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and click.ClickException.
+    """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and
+    click.ClickException.
 
     ``request`` identifies the user's arguments. If an interrupted run had the same arguments, that
     run is finished, and ``plan`` is not called.
@@ -186,7 +189,9 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
 
 
 def _discard(folder: Path) -> None:
-    """Delete a staging folder, as far as possible. If somebody has started a node in it, that node's ``data`` stays."""
+    """Delete a staging folder, as far as possible. If somebody has started a node in it, that
+    node's ``data`` stays.
+    """
     with suppress(OSError):
         for each in folder.iterdir():
             # Directly inside _NEW and _CHANGED, "data" is not a data folder. It holds the staged

@@ -1,4 +1,5 @@
-"""Matches the names in a file with the keys of a folder, by the variable that ``run`` makes of them.
+"""Matches the names in a file with the keys of a folder, by the variable that ``run`` makes of
+them.
 
 For example, ``DB_HOST`` and ``db/host`` both give ``DB_HOST``. ``run`` refuses a folder with both.
 """
@@ -22,7 +23,9 @@ if TYPE_CHECKING:
     from minicloud.client import Item, TwistedClient
 
 MAX_READ_LISTS = 100
-"""How many keys are read to see whether they are lists. Each takes a request, for a mere warning."""
+"""How many keys are read to see whether they are lists. Each takes a request, for a
+mere warning.
+"""
 
 _INDEX = re.compile(r"_[0-9]+(?=_|$)")
 _NOT_IN_STEM = re.compile(r"[0-9].*|[^A-Z]")

@@ -15,7 +15,8 @@ _PATTERNS_BY_EFFECT = {
         "OPENSSL_CONF OPENSSL_ENGINES OPENSSL_MODULES",
         # Windows
         "COMSPEC PATHEXT SYSTEMROOT WINDIR USERPROFILE APPDATA LOCALAPPDATA PSMODULEPATH",
-        # Shells. ENV is allowed: only an interactive shell reads it, and many programs use the name.
+        # Shells. ENV is allowed: only an interactive shell reads it, and many programs use the
+        # name.
         "SHELL BASH_ENV BASH_FUNC_* BASHOPTS SHELLOPTS IFS CDPATH PS4 PROMPT_COMMAND ZDOTDIR FPATH",
         # Programs that other programs start
         "EDITOR VISUAL PAGER BROWSER LESSOPEN LESSCLOSE SSH_ASKPASS SUDO_ASKPASS",

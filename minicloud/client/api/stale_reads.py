@@ -32,7 +32,9 @@ class StaleReads:
     """
 
     def check(self, request: ClientRequest, response: NodeResponse) -> None:
-        """Record the server, and warn, if this is a stale read from a node without leader contact."""
+        """Record the server, and warn, if this is a stale read from a node without
+        leader contact.
+        """
         if response.status >= 400 or not _STALE_FLAG.search(request.target):
             return
         if response.header("Minicloud-Last-Contact-Ms") or response.server in self.restarted_servers:
@@ -40,6 +42,7 @@ class StaleReads:
         self.restarted_servers.add(response.server)
         if self.logs:
             _log.warning(
-                "Stale reads from %s may lack keys and changes: that node has not heard from a leader since it started.",
+                "Stale reads from %s may lack keys and changes: "
+                "that node has not heard from a leader since it started.",
                 response.server,
             )

@@ -44,7 +44,8 @@ class NamesItsMethods:
 def names_its_keywords(method: _Method) -> _Method:
     """Decorate a method, so that the error for an unknown keyword names the right ones.
 
-    A coroutine method stays one, so that mocks recognize it. It raises the error when it is awaited.
+    A coroutine method stays one, so that mocks recognize it. It raises the error when it is
+    awaited.
     """
     signature = inspect.signature(method)
     names = [f"*{name}" if each.kind is each.VAR_POSITIONAL else name for name, each in signature.parameters.items()]

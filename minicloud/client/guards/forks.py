@@ -23,7 +23,9 @@ _open_sockets: dict[int, os.stat_result] = {}
 """The identity of each open socket, by its file descriptor."""
 
 _stopped_threads: list[threading.Event] = []
-"""What the parent's threads wait for in a child. Otherwise, the garbage collector would end them."""
+"""What the parent's threads wait for in a child. Otherwise, the garbage collector would
+end them.
+"""
 
 
 class Forked(GeneratorExit):
@@ -66,7 +68,8 @@ def start_thread(work: Callable[[], object], name: str) -> threading.Thread:
 def _stop_for_good() -> None:
     """Block a thread of the parent forever, in a child.
 
-    The child's module ``threading`` has forgotten the thread, and would print a KeyError if it ended.
+    The child's module ``threading`` has forgotten the thread, and would print a KeyError if it
+    ended.
     """
     never = threading.Event()
     _stopped_threads.append(never)

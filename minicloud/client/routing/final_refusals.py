@@ -4,9 +4,10 @@ A leader refuses some writes before it proposes anything, such as a move whose t
 store then does not remember the Idempotency-Key. If an earlier attempt is still on its way, and
 somebody deletes the target, that attempt would succeed after we have reported the refusal.
 
-So the client makes the refusal final: it sends an empty transaction with the same Idempotency-Key. Whichever of the
-two reaches the store first uses the key up, and the store rejects the other. The leader cannot do
-this by itself: it cannot tell that a request is a retry, so every refusal would cost a revision.
+So the client makes the refusal final: it sends an empty transaction with the same Idempotency-Key.
+Whichever of the two reaches the store first uses the key up, and the store rejects the other. The
+leader cannot do this by itself: it cannot tell that a request is a retry, so every refusal would
+cost a revision.
 
 A lock has no Idempotency-Key, and withdraws its ticket instead; see ``minicloud.client.locks``.
 """
@@ -37,6 +38,8 @@ def can_make_final(request: ClientRequest) -> bool:
 
 
 def finalizing_request(refused: ClientRequest) -> ClientRequest:
-    """Return the empty transaction for a refused write. It needs the same token, to which the Idempotency-Key belongs."""
+    """Return the empty transaction for a refused write. It needs the same token, to which the
+    Idempotency-Key belongs.
+    """
     empty = write_request("POST", "/txn", JSON_HEADERS, b"{}")
     return evolve(empty, idempotency_key=refused.idempotency_key, token=refused.token)

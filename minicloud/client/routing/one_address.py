@@ -5,9 +5,9 @@ may then reach a working node. But it may also be a single slow node, which need
 attempt stays open for all the time that is left, and is repeated beside that on new connections.
 The first response wins.
 
-For example, a PUT has a timeout of 30 s, and every connection is silent. It is then sent after about
-0, 2, 4, 6, 8, 12 and 20 s. The first intervals are equal, because a load balancer that chooses at
-random may choose the hung node several times.
+For example, a PUT has a timeout of 30 s, and every connection is silent. It is then sent after
+about 0, 2, 4, 6, 8, 12 and 20 s. The first intervals are equal, because a load balancer that
+chooses at random may choose the hung node several times.
 
 In two cases, the first attempt is instead abandoned after 2 s of silence, as at any other server:
 
@@ -17,7 +17,8 @@ In two cases, the first attempt is instead abandoned after 2 s of silence, as at
   be long, and must not be requested again while it is arriving. Unlike a write, its retry does not
   have to wait for a second sync.
 
-Each connection costs the node a handshake, so these rules keep an overloaded node from being flooded:
+Each connection costs the node a handshake, so these rules keep an overloaded node from being
+flooded:
 
 - With the usual timeout, a call does not repeat its request while it is still connecting.
 - After a slow response, calls wait longer; see ``AttemptSender.patience_s``.
@@ -51,7 +52,9 @@ _CONNECT_MARGIN_S = 0.1
 
 @define
 class _Attempts:
-    """Counts the concurrent attempts of a request. A write has clearly failed only if all were refused."""
+    """Counts the concurrent attempts of a request. A write has clearly failed only if all were
+    refused.
+    """
 
     begun: int = 1
     refusals: list[FailedAttempt] = field(factory=list)
@@ -99,7 +102,9 @@ class PatientRetries:
         return self._sender.read_timeout_s(server, request, left_s) == inf
 
     async def send(self, server: str, request: ClientRequest, call: Call, deadline: float) -> Outcome:
-        """Return the outcome of the attempt, or the response to a repetition if that comes first."""
+        """Return the outcome of the attempt, or the response to a repetition if that
+        comes first.
+        """
         limits = call.limits
         third_s = (limits.deadline - limits.started_at - request.delay_s) / 3
         interval_s = min(request.read_timeout_s or READ_TIMEOUT_S, third_s if third_s > 0 else inf)
@@ -122,7 +127,8 @@ class PatientRetries:
             return outcome
 
         def begin_repetition() -> bool:
-            # The first attempt may still be looking the name up, or may have found several addresses.
+            # The first attempt may still be looking the name up, or may have found several
+            # addresses.
             has_one_address = len(self._addresses.of(server)) == 1 or not self._addresses.is_looked_up(server)
             if attempts.has_first_ended or not has_one_address or not self._take_turn(call, interval_s):
                 return False

@@ -46,7 +46,9 @@ class Pings:
     _patient: PatientRetries
 
     async def send(self, server: str, call: Call, until: float = inf) -> Outcome:
-        """Send the call's request to a server, with the pings that it needs. ``until``: an earlier deadline."""
+        """Send the call's request to a server, with the pings that it needs. ``until``: an earlier
+        deadline.
+        """
         request = call.request
         if not needs_ping(call):
             if self._patient.applies_to(server, request, call):

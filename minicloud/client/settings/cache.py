@@ -53,7 +53,9 @@ class SettingsCache:
         self._log = log
         self._prefixes = prefixes
         self.mismatch = ""
-        """Set if the file is for other prefixes or servers. It is not used, and ``save`` replaces it."""
+        """Set if the file is for other prefixes or servers. It is not used, and ``save`` replaces
+        it.
+        """
         self._servers = parse_servers(servers)
         self.state: PrefixState | None = None
         """The contents of the file at the start. If this is None, ``why_empty`` has the reason."""

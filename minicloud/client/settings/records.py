@@ -111,7 +111,9 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     newest_id: str = ""
     """The ``PrefixState.id`` of the newest settings."""
     passed_id: str = ""
-    """The ``PrefixState.id`` of the last settings that have passed a trial. Empty if none are known."""
+    """The ``PrefixState.id`` of the last settings that have passed a trial. Empty if none are
+    known.
+    """
     passed_read_revision: _Number = 0
     """The revision at which a new instance can read those settings from the history."""
 
@@ -122,14 +124,14 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     this text, too, because older readers do not know this field.
     """
     refused_keys: tuple[str, ...] = ()
-    """The full names of the keys that the refusal blames, cut after MAX_RECORD_NAMES. A required key
-    may be listed because it is missing. The list is empty if no particular key is to blame.
+    """The full names of the keys that the refusal blames, cut after MAX_RECORD_NAMES. A required
+    key may be listed because it is missing. The list is empty if no particular key is to blame.
     """
     refused_reasons: tuple[str, ...] = ()
     """What is wrong with each of ``refused_keys``, in the same order, such as "expected int"."""
     unknown_keys: tuple[str, ...] = ()
-    """The full names of the keys that no field takes, cut after MAX_RECORD_NAMES. Keys that resemble
-    a field come first, and then those that have changed last.
+    """The full names of the keys that no field takes, cut after MAX_RECORD_NAMES. Keys that
+    resemble a field come first, and then those that have changed last.
     """
 
 

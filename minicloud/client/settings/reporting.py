@@ -27,7 +27,9 @@ from minicloud.client.transports.interface import Signal
 from minicloud.common.services import lock_of
 
 LEAVING_S = READ_TIMEOUT_S + 1.0
-"""How long closing waits for the record's deletion. That is enough to give up on one silent server."""
+"""How long closing waits for the record's deletion. That is enough to give up on one
+silent server.
+"""
 
 SHORTEST_PAUSE_S = 0.5
 """The least time between two checks. The follower looks about once a second whether one is due."""
@@ -87,7 +89,9 @@ class Reporter:
         return record != msgspec.structs.replace(self._record, checked_revision=record.checked_revision)
 
     def start(self) -> None:
-        """Publish the reports until ``leave`` is called, the client is closed, or the program exits."""
+        """Publish the reports until ``leave`` is called, the client is closed, or the program
+        exits.
+        """
         self._is_running = True
         self._cancel = self._transport.start(self._run())
         self._transport.add_cleanup(self.leave)

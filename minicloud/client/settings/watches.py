@@ -18,8 +18,8 @@ from minicloud.client.transports.interface import Signal
 class PrefixWatch:
     """A copy of one prefix. It notifies ``news`` whenever it hears from a node, or fails to.
 
-    A key that expires causes a new ``state`` only if ``expiry_hint`` has a warning for it. Locks and
-    the like may come and go often, and with several prefixes, each new state costs a read.
+    A key that expires causes a new ``state`` only if ``expiry_hint`` has a warning for it. Locks
+    and the like may come and go often, and with several prefixes, each new state costs a read.
     """
 
     def __init__(self, keys: KeyMethods, prefix: str, news: Signal, expiry_hint: Callable[[str], str]) -> None:

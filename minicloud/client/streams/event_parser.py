@@ -1,4 +1,6 @@
-"""Parses server-sent events (the HTML standard, section 9.2), and the comments that nodes put between them."""
+"""Parses server-sent events (the HTML standard, section 9.2), and the comments that nodes put
+between them.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +76,8 @@ class EventParser:
         self.has_fields = True
 
     def _end_event(self, events: list[ServerEvent]) -> None:
-        # Record the id only now: if the stream ends within an event, the next stream must repeat that event.
+        # Record the id only now: if the stream ends within an event, the next stream must repeat
+        # that event.
         if self._id is not None:
             self.last_id = self._id
             self._id = None

@@ -31,7 +31,9 @@ class RunQueue:
         self._waited_before_s = 0.0
 
     def open(self, path: str = SCHEDSTAT) -> None:
-        """Begin to measure, if the system allows it. A daemon must call this after it has forked."""
+        """Begin to measure, if the system allows it. A daemon must call this after it
+        has forked.
+        """
         with suppress(OSError):
             self._file = FileIO(path)
 

@@ -10,11 +10,15 @@ _ONEDRIVE_VARIABLES = ("OneDrive", "OneDriveConsumer", "OneDriveCommercial")
 """On Windows, they name the user's synced folders."""
 
 _USUAL_NAME = re.compile(r"(?P<program>OneDrive|Dropbox)(?:-Personal| - .+| \(.+\))?")
-"""Matches the default names of synced folders. Services, WSL and macOS lack OneDrive's variables."""
+"""Matches the default names of synced folders. Services, WSL and macOS lack
+OneDrive's variables.
+"""
 
 
 def sync_risk(folder: Path) -> str:
-    """Return a sentence that says what can happen to the data in ``folder``, or "" if it is not synced."""
+    """Return a sentence that says what can happen to the data in ``folder``, or "" if it is not
+    synced.
+    """
     real_folder = Path(os.path.realpath(folder))
     program = _sync_program(real_folder)
     if not program:
@@ -31,7 +35,8 @@ def _sync_program(folder: Path) -> str:
         if root and folder.is_relative_to(os.path.realpath(root)):
             return "OneDrive"
     for parent in (folder, *folder.parents):
-        # A file of this name marks a synced folder. The folder ~/.dropbox has only the program's settings.
+        # A file of this name marks a synced folder. The folder ~/.dropbox has only the program's
+        # settings.
         if os.path.isfile(parent / ".dropbox"):
             return "Dropbox"
         if found := _USUAL_NAME.fullmatch(parent.name):

@@ -42,7 +42,9 @@ class _SecurityAttributes(ctypes.Structure):
 
 
 def create_private(path: str) -> int:
-    """Create a file that only this user may open, and return its descriptor for writing. Raises OSError, also if it exists."""
+    """Create a file that only this user may open, and return its descriptor for writing. Raises
+    OSError, also if it exists.
+    """
     # In Windows' SDDL syntax, "P" means that nothing is inherited from the folder, and "A;;FA"
     # grants full access to the user.
     rules = f"D:P(A;;FA;;;{_own_user()})"

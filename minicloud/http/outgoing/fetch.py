@@ -37,7 +37,8 @@ async def fetch_document(
     node_id: str = "",
     headers: Iterable[tuple[str, str]] = (),
 ) -> _Document:
-    """Return the JSON document at ``url``, or the body as it is if ``kind`` is ``bytes``. Raises RequestFailed.
+    """Return the JSON document at ``url``, or the body as it is if ``kind`` is ``bytes``. Raises
+    RequestFailed.
 
     If ``node_id`` is given, the response must come from that member, and must have a
     Content-Length. Without ``node_id``, the URL may lead to a proxy, so a response without a

@@ -9,15 +9,17 @@ from typing import Any
 
 _SIO_TCP_INITIAL_RTO = 0x98000011
 _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
-"""Tells Windows not to resend a SYN. This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps the default round-trip time,
-and 0xFE is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``."""
+"""Tells Windows not to resend a SYN. This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps
+the default round-trip time, and 0xFE is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``.
+"""
 
 
 class WindowsConnectReactor:
     """For Windows: a reactor wrapper that makes connections to closed local ports fail at once.
 
-    Windows retries a refused connection for two seconds, so the caller gets a timeout instead of a refusal. A starting node
-    needs the refusal to know that its peers are down. Without it, the node would keep waiting, and never bootstrap a cluster.
+    Windows retries a refused connection for two seconds, so the caller gets a timeout instead of a
+    refusal. A starting node needs the refusal to know that its peers are down. Without it, the node
+    would keep waiting, and never bootstrap a cluster.
     """
 
     def __init__(self, reactor: Any) -> None:

@@ -105,7 +105,9 @@ class _Stamps:
         return self.first_after < last.revision or max(earlier_ms) > last.time_ms + CLOCK_TOLERANCE_MS
 
     def shows_slow_leader(self, others: list[RevisionTime]) -> bool:
-        """Return whether the leader's clock is behind the stamps, so that an age may reach too far back."""
+        """Return whether the leader's clock is behind the stamps, so that an age may reach too far
+        back.
+        """
         highest_ms = max([self.highest_after_ms, *(each.time_ms for each in others)])
         is_behind = highest_ms > self.now_ms + CLOCK_TOLERANCE_MS
         return (self.last_after if is_behind else self.last_misplaced) > self.last_before.revision

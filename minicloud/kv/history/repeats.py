@@ -68,7 +68,9 @@ def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...
 
 
 def first_repeat(versions: tuple[Version, ...]) -> int:
-    """Return the position of the oldest repeat. The first version cannot be one, so 0 means that there is none."""
+    """Return the position of the oldest repeat. The first version cannot be one, so 0 means that
+    there is none.
+    """
     for position in range(1, len(versions)):
         if versions[position].repeats(versions[position - 1]):
             return position

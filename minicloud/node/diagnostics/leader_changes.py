@@ -97,7 +97,9 @@ class LeaderChanges:
         self._changes: deque[_Change] = deque(maxlen=MAX_CHANGES)
 
     def record_absence(self) -> None:
-        """Record that this node has taken no part in consensus until now: it starts, or is halted."""
+        """Record that this node has taken no part in consensus until now: it starts, or
+        is halted.
+        """
         self._absent_s = self._now()
 
     def record_closed_link(self, peer: str) -> None:
@@ -140,9 +142,11 @@ class LeaderChanges:
         now_s = self._now()
         contact_s = max(self._contact.contact_s, term.known_since_s)
         lost_voters = self._lost_voters(term)
-        # A leader may keep its majority after a stall, and be deposed later by a voter that it lost then.
+        # A leader may keep its majority after a stall, and be deposed later by a voter that it lost
+        # then.
         trouble_s = min(contact_s, now_s - self._longest_silence_s(term, lost_voters))
-        # Messages that have waited in a socket during a stall count as a contact. So look further back.
+        # Messages that have waited in a socket during a stall count as a contact. So look further
+        # back.
         since_s = trouble_s - self._timeout_ms / 1000
         stall = self._stalls.longest_since(since_s)
         document = LeaderChangeDocument(
@@ -234,7 +238,9 @@ class LeaderChanges:
 
 
 def _is_for_disk(term: _Term) -> bool:
-    """Return whether the leader's last transfer was for its disk. It may have timed out just now."""
+    """Return whether the leader's last transfer was for its disk. It may have timed out
+    just now.
+    """
     if term.lead is None or term.disk_transfer is None:
         return False
     return term.lead.transfer is None or term.lead.transfer is term.disk_transfer

@@ -1,9 +1,12 @@
-"""Removes keys, leases and tokens whose ttl has run out. Also removes old outcomes of requests with an ``Idempotency-Key``.
+"""Removes keys, leases and tokens whose ttl has run out. Also removes old outcomes of requests with
+an ``Idempotency-Key``.
 
-Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes Expire commands.
-A timer starts after the node has applied the write, so no key expires early.
+Every node keeps timers, because clients can ask any node how long a key has left. Only the leader
+proposes Expire commands. A timer starts after the node has applied the write, so no key expires
+early.
 
-The timers count only the time in which the cluster has a leader, see :mod:`minicloud.node.housekeeping.ttl_time`.
+The timers count only the time in which the cluster has a leader, see
+:mod:`minicloud.node.housekeeping.ttl_time`.
 
 Timers run in two *lanes*: the priority lane for locks, leases and tokens, and the bulk lane for all
 other keys. Each lane has its own budget in every tick and in every Expire, so a large import cannot
@@ -57,7 +60,9 @@ many keys as have changed since the previous tick. The backlog then stops growin
 down."""
 
 RETRY_S = 1.0
-"""Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for example."""
+"""Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for
+example.
+"""
 
 RECHECK_S = 0.25
 """How often a follower rechecks an overdue key. The follower may become the leader before the key
@@ -134,14 +139,18 @@ class Expiry:
         """Earliest time for the next Expire. Infinite while an Expire is pending."""
 
     def left_s(self, store: Store, key: str, record: Timed) -> float | None:
-        """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
+        """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key
+        is permanent.
+        """
         if not record.ttl_ms:
             return None
         left_s = self._left_s(store, record, self._began_s(record, self._timers.get(key)))
         return min(max(0.0, left_s), record.ttl_ms / 1000)
 
     def tick(self, store: Store) -> None:
-        """Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due. Called at each tick."""
+        """Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due.
+        Called at each tick.
+        """
         has_ttls = bool(store.ttl_changes or self._priority_changes or self._timers.count)
         seen_index = self._seen_index
         self._seen_index = store.applied_index
@@ -226,7 +235,9 @@ class Expiry:
         return record.ttl_ms / 1000 - age_s
 
     def _review(self, store: Store, key: str, is_priority: bool = False) -> int:
-        """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired, otherwise 0."""
+        """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired,
+        otherwise 0.
+        """
         record = store.timed(key)
         timer = self._timers.get(key)
         if timer is not None:
@@ -270,7 +281,9 @@ class Expiry:
     # Outcomes
 
     def _outcomes_through(self, store: Store, now: float) -> int:
-        """Return the revision up to which outcomes can be forgotten, or 0 if no outcome is OUTCOME_S old yet."""
+        """Return the revision up to which outcomes can be forgotten, or 0 if no outcome is
+        OUTCOME_S old yet.
+        """
         if not store.outcomes:
             return 0
         samples = self._samples

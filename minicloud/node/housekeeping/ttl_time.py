@@ -50,9 +50,10 @@ MAX_SAMPLES = 4000
 every tick, that many cover more than the longest interval of CHECKPOINT_S."""
 
 LONG_REWIND_S = 1.0
-"""Local time goes back to the last contact when a node loses its leader. Usually, that is an election
-timeout at most. If it is more than this, as after a freeze, the times noted meanwhile are corrected.
-Otherwise, keys would expire late by the length of the freeze."""
+"""Local time goes back to the last contact when a node loses its leader. Usually, that is an
+election timeout at most. If it is more than this, as after a freeze, the times noted meanwhile are
+corrected. Otherwise, keys would expire late by the length of the freeze.
+"""
 
 _revision_of = itemgetter(0)
 
@@ -140,7 +141,9 @@ class TtlTime:
         return is_new or is_rewound
 
     def _rewind_to(self, local_s: float, clock: TtlClock) -> None:
-        """Treat the writes and checkpoints that now lie in the future as if they were just applied."""
+        """Treat the writes and checkpoints that now lie in the future as if they were
+        just applied.
+        """
         self._samples = [(revision, min(at_s, local_s)) for revision, at_s in self._samples]
         self._checkpointed_s = min(self._checkpointed_s, local_s)
         self.offset_s = max(self.offset_s, clock.now_ms / 1000 - local_s)
@@ -174,7 +177,9 @@ class TtlTime:
         self._commit_index = raft.commit_index
 
     def checkpoint(self, next_expiry_s: Callable[[], float]) -> Checkpoint | None:
-        """On the leader, return a checkpoint to propose if one is due. ``next_expiry_s`` returns the cluster time of the next expiry."""
+        """On the leader, return a checkpoint to propose if one is due. ``next_expiry_s`` returns
+        the cluster time of the next expiry.
+        """
         local_s = self.local_s()
         now_s = local_s + self.offset_s
         age_s = local_s - self._checkpointed_s

@@ -37,8 +37,9 @@ MARKER_RETRY_S = 60.0
 """If a marker was due, but none has been applied, the leader tries again after this long."""
 
 BUSY_PAUSE_S = 0.010
-"""The pause between slices while writes arrive. All nodes verify at once, and a write passes through
-several of them, so the usual pause would double its time."""
+"""The pause between slices while writes arrive. All nodes verify at once, and a write passes
+through several of them, so the usual pause would double its time.
+"""
 
 READ_PATIENCE_S = 5.0
 READ_RETRY_S = 0.5
@@ -125,7 +126,8 @@ class Verifier:
         try:
             result.hashes = yield from hash_in_steps(marked.view, marked.secret)
         except Exception:
-            # Hashing changes nothing, and uses no disk. A bug in it must not stop all nodes at once.
+            # Hashing changes nothing, and uses no disk. A bug in it must not stop all nodes at
+            # once.
             _log.failure("the data could not be hashed")
         for file in self._storage.scrubber.files_in_use():
             try:

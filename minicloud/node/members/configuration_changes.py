@@ -29,7 +29,9 @@ Without this wait, if two nodes asked to join at the same moment, one would be r
 
 
 ConfigurationChange = Callable[[Configuration], Configuration | None]
-"""Maps the current configuration to the new one, or to None if nothing needs to change. May raise NodeError or ChangePending."""
+"""Maps the current configuration to the new one, or to None if nothing needs to change. May raise
+NodeError or ChangePending.
+"""
 
 
 def check_leads(driver: Driver) -> None:
@@ -83,8 +85,9 @@ class ConfigurationChanges:
     def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:
         """Raise ChangeInProgress if the change cannot wait any longer.
 
-        A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until ``deadline_s``: during a leadership
-        transfer, and while a new leader has not committed its first entry.
+        A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until
+        ``deadline_s``: during a leadership transfer, and while a new leader has not committed its
+        first entry.
         """
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None
@@ -92,7 +95,9 @@ class ConfigurationChanges:
             raise ChangeInProgress
 
     async def _until_committed(self, deadline_s: float) -> None:
-        """Wait until the current configuration is committed. Used when an earlier request made the same change."""
+        """Wait until the current configuration is committed. Used when an earlier request made the
+        same change.
+        """
         index = self._raft.log.configuration_index
         term = self._raft.log.term_at(index)
         if term is None or index <= self._raft.last_applied:
@@ -100,7 +105,9 @@ class ConfigurationChanges:
         await self._until_applied(index, term, deadline_s)
 
     async def _until_applied(self, index: int, term: int, deadline_s: float) -> None:
-        """Wait until the entry at ``index`` is applied. Raises ProposalLost if its term is not ``term``."""
+        """Wait until the entry at ``index`` is applied. Raises ProposalLost if its term is not
+        ``term``.
+        """
         driver = self._driver
         try:
             time_left_s = deadline_s - self._reactor.seconds()

@@ -26,7 +26,9 @@ class JoinRequest:
     instance_id: str = ""
     """Id of the node's data folder; empty if unknown."""
     cluster_id: str = ""
-    """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""
+    """Id of the cluster that the data folder belongs to; empty if there is none or it
+    is unknown.
+    """
     only: JoinLimit = ""
 
     @property

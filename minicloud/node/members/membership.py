@@ -64,12 +64,16 @@ class Membership:
         self._formats: dict[str, int] = {}
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
-        """Peers whose instance id differs from the configured one, and the id that each reported."""
+        """Peers whose instance id differs from the configured one, and the id that
+        each reported.
+        """
         self._changes = ConfigurationChanges(driver, reactor)
         self._moves = Moves(node_id, driver, own_addresses)
 
     def link_up(self, node_id: str, instance_id: str, peer_format: int) -> bool:
-        """Record what a peer has said about itself on a new link. Return whether its instance id has changed."""
+        """Record what a peer has said about itself on a new link. Return whether its instance id
+        has changed.
+        """
         previous = self._instances.get(node_id, instance_id)
         self._instances[node_id] = instance_id
         self._formats[node_id] = peer_format
@@ -121,8 +125,8 @@ class Membership:
             # Never take over a node from another cluster. Our cluster may have been created by
             # mistake during an outage, and the other one may hold the real data.
             raise ChangeRejected(
-                f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
-                "To add the node here, start it with an empty data folder."
+                f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, "
+                f"but this is cluster {own_cluster}. To add the node here, start it with an empty data folder."
             )
 
     def _check_restriction(self, configuration: Configuration, request: JoinRequest) -> None:
@@ -154,7 +158,9 @@ class Membership:
         return self._with_same_folder(old, member, request)
 
     def _with_same_folder(self, old: Configuration, member: Member, request: JoinRequest) -> Configuration | None:
-        """Update a member's addresses, and whether it is to be promoted. Return None if neither changes."""
+        """Update a member's addresses, and whether it is to be promoted. Return None if neither
+        changes.
+        """
         updated = evolve(
             member,
             raft_addr=request.raft_addr,
@@ -173,7 +179,8 @@ class Membership:
         return old.with_member(updated)
 
     def _with_new_folder(self, old: Configuration, member: Member, request: JoinRequest) -> Configuration:
-        """Return the configuration in which a member starts again as a learner, with a new data folder.
+        """Return the configuration in which a member starts again as a learner, with a new data
+        folder.
 
         Removing the member and adding it again is done in a single change. With two changes, a
         crash in between could leave the cluster without the member, and with no record of whether
@@ -235,7 +242,8 @@ class Membership:
             has_answered = network.has_outlived(request.node_id, request.instance_id)
             network.ask_if_running(request.node_id, request.instance_id)  # for the joiner's next request
         raise ChangeRejected(
-            f"{request.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
+            f"{request.node_id} already runs with another data folder. "
+            "Stop it first, or start the new node with another node_id.",
             id_in_use=has_answered,
         )
 
@@ -250,7 +258,9 @@ class Membership:
         return bool(instance_id and member.instance_id) and instance_id != member.instance_id
 
     def _joiner_instance_id(self, request: JoinRequest) -> str:
-        """Return the instance id from the request, or else from a refused link; empty if unknown."""
+        """Return the instance id from the request, or else from a refused link; empty
+        if unknown.
+        """
         return request.instance_id or self._wrong_instances.get(request.node_id, "")
 
     # Removing
@@ -280,7 +290,8 @@ class Membership:
             if _Liveness.UNKNOWN in liveness:
                 raise ChangePending  # wait: the health of all voters will be known within an election timeout
             raise QuorumAtRisk(
-                f"Without {node_id}, only {healthy} of {len(rest.voters)} voters would be healthy, and {rest.quorum} are needed."
+                f"Without {node_id}, only {healthy} of {len(rest.voters)} voters would be healthy, "
+                f"and {rest.quorum} are needed."
             )
         return rest
 
@@ -295,7 +306,8 @@ class Membership:
     def _identify_learner(self) -> None:
         """Add a learner's missing instance id to the configuration.
 
-        Without the id, the leader would not notice if the learner came back with an empty data folder.
+        Without the id, the leader would not notice if the learner came back with an empty data
+        folder.
         """
         configuration = self._raft.configuration
         for member in configuration.members:
@@ -389,13 +401,15 @@ def _check_address(old: Configuration, request: JoinRequest) -> None:
     for other in old.members:
         if other.node_id != request.node_id and other.raft_addr == request.raft_addr:
             raise ChangeRejected(
-                f"{request.raft_addr} is the address of {other.node_id}. If {request.node_id} replaces that node, remove "
-                f"{other.node_id} first."
+                f"{request.raft_addr} is the address of {other.node_id}. "
+                f"If {request.node_id} replaces that node, remove {other.node_id} first."
             )
 
 
 def _shielded(work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
-    """Run ``work`` and return a Deferred for its result. Cancelling the Deferred does not stop the work."""
+    """Run ``work`` and return a Deferred for its result. Cancelling the Deferred does not stop the
+    work.
+    """
     outer: Deferred[None] = Deferred()
 
     def done(result: Failure | None) -> None:

@@ -1,4 +1,5 @@
-"""Decides when a node takes a *clean-up*: an extra snapshot that removes the whole old log from disk.
+"""Decides when a node takes a *clean-up*: an extra snapshot that removes the whole old log from
+disk.
 
 A clean-up follows when the disk is filling up, when the store has shrunk, after a burst of writes,
 when the log is damaged, and after a Forget, which is the command that erases old values for good.
@@ -58,11 +59,15 @@ class CleanUps:
         self._guard = guard
         self._phase = _Phase.IDLE
         self._is_requested = False
-        """Whether a clean-up is to follow. A request may also arrive while a snapshot is written."""
+        """Whether a clean-up is to follow. A request may also arrive while a snapshot
+        is written.
+        """
         self._segment_end = 0
         """In the phase APPLYING, the index of the last entry in the old segments."""
         self._largest_bytes = storage.snapshot_bytes
-        """The largest ``snapshot_bytes_of(store)`` since the store last shrank enough for a clean-up."""
+        """The largest ``snapshot_bytes_of(store)`` since the store last shrank enough for a
+        clean-up.
+        """
         self._shrunk_since_s: float | None = None
         """Since when the store has been much smaller than ``_largest_bytes``, if it is."""
         self._clear_forgotten_at_s: float | None = None

@@ -1,4 +1,5 @@
-"""Estimates how long a restart would take to replay the log, and detects the end of a burst of writes.
+"""Estimates how long a restart would take to replay the log, and detects the end of a burst of
+writes.
 
 The cost of a replay is counted in bytes of log. Some entries change many keys, such as a part of
 an import or the deletion of a prefix. They take longer to replay than their size suggests, so we
@@ -71,11 +72,15 @@ class ReplayCost:
         return self.extra_bytes // ENTRY_OVERHEAD_BYTES
 
     def add_keys(self, count: int) -> None:
-        """Add the cost of ``count`` additional keys. An entry that changes 100 keys has 99 of them."""
+        """Add the cost of ``count`` additional keys. An entry that changes 100 keys has 99
+        of them.
+        """
         self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
 
     def cover(self, applied_index: int) -> None:
-        """Record that this node has begun or received a snapshot that covers all applied entries."""
+        """Record that this node has begun or received a snapshot that covers all
+        applied entries.
+        """
         self._covered_extra_bytes = self._extra_bytes
         self._sampled_extra_bytes = self._extra_bytes
         self._sampled_index = applied_index
@@ -100,7 +105,9 @@ class ReplayCost:
         return now >= self._busy_at + QUIET_S
 
     def end_burst(self) -> int:
-        """Return the cost of the burst that has just ended, and reset the count for the next burst."""
+        """Return the cost of the burst that has just ended, and reset the count for the
+        next burst.
+        """
         burst_bytes = self._burst_bytes
         self._burst_bytes = 0
         return burst_bytes

@@ -31,17 +31,23 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.limits import MAX_CHUNK_BYTES
 
 RESEND_S = 1.0
-"""How long to wait for a response before resending a chunk. Also how often to ask whether the follower has installed the snapshot."""
+"""How long to wait for a response before resending a chunk. Also how often to ask whether the
+follower has installed the snapshot.
+"""
 
 RESPONSE_TIMEOUT_S = 10.0
-"""How long to wait for a response before giving up a transfer. Consensus then probes the follower again."""
+"""How long to wait for a response before giving up a transfer. Consensus then probes the follower
+again.
+"""
 
 MAX_CHUNKS_IN_FLIGHT = 24
 """Limit on the unconfirmed chunks for one follower. In base64, they take 8 MiB, which is also the
 limit on the entries in flight to a follower."""
 
 SILENCE_S = 12.0
-"""How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's RESPONSE_TIMEOUT_S."""
+"""How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's
+RESPONSE_TIMEOUT_S.
+"""
 
 
 _log = Logger(namespace="minicloud.node.snapshot_transfer")  # Users' log filters know this name.
@@ -72,7 +78,8 @@ class _OutgoingTransfer:
     def chunk(self, term: int) -> InstallSnapshot:
         """Return the next chunk. Raises Damaged.
 
-        Once the follower has the whole snapshot, we resend the last byte to ask whether it has installed the snapshot.
+        Once the follower has the whole snapshot, we resend the last byte to ask whether it has
+        installed the snapshot.
         """
         total = self.source.total_bytes
         if self.is_retry_due:
@@ -100,7 +107,9 @@ class SnapshotSender:
         self._transfers: dict[str, _OutgoingTransfer] = {}
 
     def start(self, peer: str) -> None:
-        """Start sending the newest snapshot to a follower. If the file cannot be opened, consensus retries later."""
+        """Start sending the newest snapshot to a follower. If the file cannot be opened, consensus
+        retries later.
+        """
         self._drop(peer)
         try:
             source = self._storage.open_snapshot()
@@ -122,8 +131,8 @@ class SnapshotSender:
             return
         transfer.heard_s = self._now()
         total = transfer.source.total_bytes
-        # Send the next chunk at once if the follower made progress. If not, wait for RESEND_S, so as not to flood a
-        # follower that cannot store chunks.
+        # Send the next chunk at once if the follower made progress. If not, wait for RESEND_S, so
+        # as not to flood a follower that cannot store chunks.
         if reply.next_offset > transfer.offset:
             transfer.window = min(max(2, transfer.window + 1), MAX_CHUNKS_IN_FLIGHT)
             transfer.sent_s = self._now()
@@ -135,7 +144,9 @@ class SnapshotSender:
         transfer.sent_offset = max(transfer.sent_offset, transfer.offset)
 
     def still_arriving(self, peer: str) -> None:
-        """Record that the follower is still receiving the current chunk. This restarts both timeouts, so the chunk is not resent yet."""
+        """Record that the follower is still receiving the current chunk. This restarts both
+        timeouts, so the chunk is not resent yet.
+        """
         transfer = self._transfers.get(peer)
         if transfer is not None:
             transfer.heard_s = self._now()
@@ -227,7 +238,9 @@ class _IncomingTransfer:
     """The new store, once the snapshot is complete."""
 
     def is_of(self, chunk: ReceivedChunk) -> bool:
-        """Return whether the chunk belongs to this transfer. The sender must match, because snapshot files differ between nodes."""
+        """Return whether the chunk belongs to this transfer. The sender must match, because
+        snapshot files differ between nodes.
+        """
         message = chunk.message
         return (self.sender, self.incoming.meta, self.incoming.total_bytes) == (
             chunk.sender,
@@ -272,7 +285,8 @@ class SnapshotReceiver:
         transfer = self._transfer
         if transfer is None or not transfer.is_of(chunk):
             if transfer is not None and transfer.store is not None:
-                # Ignore the chunk: another snapshot is complete and must be installed first. The sender will retry.
+                # Ignore the chunk: another snapshot is complete and must be installed first. The
+                # sender will retry.
                 return message.offset
             self.stop()
             incoming = self._storage.receive_snapshot(message.snapshot, message.total_bytes)
@@ -316,7 +330,9 @@ class SnapshotReceiver:
         )
 
     def review(self, applied_index: int) -> None:
-        """Give up the transfer if this node no longer needs the snapshot, or if the sender has stopped sending."""
+        """Give up the transfer if this node no longer needs the snapshot, or if the sender has
+        stopped sending.
+        """
         transfer = self._transfer
         if transfer is None:
             return

@@ -3,8 +3,8 @@
 For example, a merge of a host and a port logs only the host if the port already has its value. The
 port must still have that value when the entry is applied.
 
-The leader checks such a *precondition* when it has applied its whole log, and appends the command in
-the same turn. By Raft's log matching, an entry can commit only behind the entries that it was
+The leader checks such a *precondition* when it has applied its whole log, and appends the command
+in the same turn. By Raft's log matching, an entry can commit only behind the entries that it was
 appended to. So every member applies the command to the keys that the check has seen, even if
 another leader commits the entry.
 """

@@ -43,7 +43,8 @@ class _Soon:
 
 
 def shorten_turns(reactor: Any) -> None:
-    """Replace the polling of an epoll reactor, and give it a method ``callSoon``. Other reactors stay as they are.
+    """Replace the polling of an epoll reactor, and give it a method ``callSoon``. Other reactors
+    stay as they are.
 
     ``callSoon(function)`` is like ``callLater(0, function)``: the function runs after the events of
     the current poll. If ``callSoon`` is called outside of a poll, the function runs after the

@@ -96,7 +96,9 @@ class Heap:
             libc.free(block)
 
     def _drop_pages(self, block: int, size_bytes: int) -> None:
-        """Drop the pages that lie wholly within a block. The others also hold its neighbours' data."""
+        """Drop the pages that lie wholly within a block. The others also hold its
+        neighbours' data.
+        """
         begin = (block // mmap.PAGESIZE + 1) * mmap.PAGESIZE
         end = (block + size_bytes) // mmap.PAGESIZE * mmap.PAGESIZE
         self._libc.madvise(begin, end - begin, _MADV_DONTNEED)

@@ -26,11 +26,14 @@ above it Linux throttles a process until it is unusable.
 """
 
 UNUSED_ADDRESS_BYTES = 128 * 1024 * 1024
-"""Address space that holds no data: libraries, and the stacks and heaps that threads reserve. RLIMIT_AS counts it, too."""
+"""Address space that holds no data: libraries, and the stacks and heaps that threads reserve.
+RLIMIT_AS counts it, too.
+"""
 
 
 def memory_limit(root: Path = Path("/")) -> int:
-    """Return the smallest of the limits of the cgroup, the process and the machine, in bytes; 0 if none is known.
+    """Return the smallest of the limits of the cgroup, the process and the machine, in bytes; 0 if
+    none is known.
 
     ``root`` is the folder that contains ``proc`` and ``sys``.
     """
@@ -38,7 +41,9 @@ def memory_limit(root: Path = Path("/")) -> int:
 
 
 def has_address_limit() -> bool:
-    """Return whether ``ulimit -d`` or ``ulimit -v`` is set. They count addresses, not used pages."""
+    """Return whether ``ulimit -d`` or ``ulimit -v`` is set. They count addresses, not
+    used pages.
+    """
     if resource is None:
         return False
     kinds = (resource.RLIMIT_DATA, resource.RLIMIT_AS)
@@ -46,7 +51,9 @@ def has_address_limit() -> bool:
 
 
 def _cgroup_limits(root: Path) -> Iterator[int]:
-    """Yield the limits of this process's cgroup and of its ancestors, in versions 1 and 2. See cgroups(7) and proc(5)."""
+    """Yield the limits of this process's cgroup and of its ancestors, in versions 1 and 2. See
+    cgroups(7) and proc(5).
+    """
     groups: dict[str, str] = {}
     for _number, controllers, group in re.findall(r"^(\d+):([^:\n]*):(.*)$", _read(root / "proc/self/cgroup"), re.M):
         if not controllers or "memory" in controllers.split(","):
@@ -126,7 +133,9 @@ if sys.platform == "win32":
     _LIMIT_JOB_MEMORY = 0x200
 
     def _system_limits() -> Iterator[int]:
-        """Yield the machine's memory, the address space, and the limits of the job object. Windows containers are job objects."""
+        """Yield the machine's memory, the address space, and the limits of the job object. Windows
+        containers are job objects.
+        """
         kernel = ctypes.WinDLL("kernel32")
         status = _MemoryStatus(ctypes.sizeof(_MemoryStatus))
         job = _JobLimits()

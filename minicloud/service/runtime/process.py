@@ -44,10 +44,11 @@ _log = Logger(namespace="minicloud.service.process")  # Users' log filters know 
 
 
 def start_in_background(parent: Any, reactor: Any) -> None:
-    """Fork, and continue in the child process. Set twistd's ``nodaemon`` option, so that twistd does not fork again.
+    """Fork, and continue in the child process. Set twistd's ``nodaemon`` option, so that twistd
+    does not fork again.
 
-    The original process waits until the child's reactor runs, and then exits with status 0. If the child exits earlier, the original
-    process exits with the child's status.
+    The original process waits until the child's reactor runs, and then exits with status 0. If the
+    child exits earlier, the original process exits with the child's status.
 
     ``parent`` holds twistd's command-line options.
     """
@@ -93,7 +94,8 @@ def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[]
         if file is None:
             return
         try:
-            # Check first that the path can be opened. If it cannot, we keep logging to the old file.
+            # Check first that the path can be opened. If it cannot, we keep logging to the old
+            # file.
             LogFile.fromFullPath(file.path).close()
         except OSError as error:
             _log.error("cannot reopen the log file {path}: {reason}", path=file.path, reason=error.strerror)
@@ -112,10 +114,11 @@ def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[]
 class EndingSignals:
     """Handlers for the signals that end a process.
 
-    They replace the reactor's own handlers, so that a graceful stop ends with status 0. With the reactor's handlers, the signal would
-    kill the process after the shutdown.
+    They replace the reactor's own handlers, so that a graceful stop ends with status 0. With the
+    reactor's handlers, the signal would kill the process after the shutdown.
 
-    ``stop`` is called once, in the reactor thread. ``exit_at_once`` ends the process with the given status.
+    ``stop`` is called once, in the reactor thread. ``exit_at_once`` ends the process with the given
+    status.
     """
 
     def __init__(
@@ -127,12 +130,16 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers. Call this in the main thread after the reactor has started, or the reactor would overwrite them."""
+        """Install the handlers. Call this in the main thread after the reactor has started, or the
+        reactor would overwrite them.
+        """
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 
     def received(self, number: int, frame: FrameType | None) -> None:
-        """Handle a signal. A handler may interrupt any code, so the graceful shutdown is scheduled on the reactor."""
+        """Handle a signal. A handler may interrupt any code, so the graceful shutdown is scheduled
+        on the reactor.
+        """
         if self._is_stopping:
             self._exit_at_once(SIGNAL_EXIT_BASE + number)
             return

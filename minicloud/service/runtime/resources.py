@@ -74,7 +74,9 @@ class ResourceMeter:
 
 
 def disk_size(data_dir: Path) -> int:
-    """Return the size of the disk that has the data folder, or will have it, in bytes; 0 if that is unknown."""
+    """Return the size of the disk that has the data folder, or will have it, in bytes; 0 if that is
+    unknown.
+    """
     for folder in (data_dir, *data_dir.absolute().parents):
         with suppress(OSError):
             return shutil.disk_usage(folder).total
@@ -85,7 +87,8 @@ def _folder_bytes(folder: str | Path) -> int:
     size = 0
     with os.scandir(folder) as found:
         for item in found:
-            # A file may be deleted meanwhile, and the root of a volume has a lost+found that only root may read.
+            # A file may be deleted meanwhile, and the root of a volume has a lost+found that only
+            # root may read.
             with suppress(FileNotFoundError, PermissionError):
                 is_folder = item.is_dir(follow_symlinks=False)
                 # On Windows, ``item.stat()`` can have an old size for a file that is open.
@@ -117,5 +120,7 @@ if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
 else:
 
     def _resident_bytes() -> int:
-        """Return this process's resident memory. Raises OSError, for example on a system without ``/proc``."""
+        """Return this process's resident memory. Raises OSError, for example on a system without
+        ``/proc``.
+        """
         return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE

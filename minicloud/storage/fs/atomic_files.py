@@ -16,8 +16,8 @@ TEMPORARY_SUFFIX = ".tmp"
 def detecting_full_disk(files: Files, path: str) -> Iterator[None]:
     """Raise DiskFull instead of an OSError that means "disk full" or "too many open files".
 
-    Do not use this around a sync, except while the data folder is being opened. DiskFull tells the caller that nothing changed,
-    but a failed sync may have lost data.
+    Do not use this around a sync, except while the data folder is being opened. DiskFull tells the
+    caller that nothing changed, but a failed sync may have lost data.
     """
     try:
         yield
@@ -80,12 +80,14 @@ def publish(files: Files, path: str) -> None:
 
 
 def replace_atomically(files: Files, path: str, data: bytes, *, insist: bool = True) -> None:
-    """Replace the content of a file atomically, or create the file. Returns once the change is on disk.
+    """Replace the content of a file atomically, or create the file. Returns once the change is on
+    disk.
 
     A caller that tries again later does not ``insist``, see ``Files.rename``.
 
     Raises:
-        DiskUnavailable: there is not enough room, or another program has the file open; the file is unchanged.
+        DiskUnavailable: there is not enough room, or another program has the file open; the file is
+            unchanged.
         OSError: a system call failed; the file has either its old or its new content.
     """
     prepare(files, path, data)

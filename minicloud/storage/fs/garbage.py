@@ -17,8 +17,9 @@ RETRY_STEPS = 100
 class Garbage:
     """Obsolete files, removed in the order in which they were added.
 
-    A failed removal is retried later, because Windows refuses to remove a file while a virus scanner or a backup tool reads it.
-    After a restart, the node finds the remaining obsolete files again.
+    A failed removal is retried later, because Windows refuses to remove a file while a virus
+    scanner or a backup tool reads it. After a restart, the node finds the remaining obsolete files
+    again.
 
     With ``in_slices``, large files are truncated step by step, and files may be removed out of
     order. Set it only for snapshots. Log segments must be removed whole and in order, or the log
@@ -65,12 +66,15 @@ class Garbage:
             if self._in_slices:
                 self._paths.rotate(-1)
             return
-        # Without this sync, a crash could undo this removal but keep the next one, leaving a gap in the log.
+        # Without this sync, a crash could undo this removal but keep the next one, leaving a gap in
+        # the log.
         self._files.sync_dir(parent_of(path))
         self._paths.popleft()
 
     def _cut(self, path: str) -> bool:
-        """Remove a slice of a large file; return False if the rest is small enough to remove at once."""
+        """Remove a slice of a large file; return False if the rest is small enough to remove at
+        once.
+        """
         size = self._files.size(path)
         if size <= 2 * SLICE_BYTES:
             return False

@@ -42,11 +42,15 @@ _MOVE_FLAGS = 0x1 | 0x8
 """For Windows: ``MOVEFILE_REPLACE_EXISTING`` and ``MOVEFILE_WRITE_THROUGH``."""
 
 _DESCRIPTOR_PAUSE_S = 0.01
-"""Pause between attempts to get a file descriptor. It is short, because other processes compete for free descriptors."""
+"""Pause between attempts to get a file descriptor. It is short, because other processes compete for
+free descriptors.
+"""
 
 RESERVED_FILES = 8
-"""How many file descriptors are reserved for the data folder. Without a reserve, client connections could take every descriptor.
-The reserve is enough for two log segments and for the snapshots that are being written, received and sent."""
+"""How many file descriptors are reserved for the data folder. Without a reserve, client connections
+could take every descriptor. The reserve is enough for two log segments and for the snapshots that
+are being written, received and sent.
+"""
 
 
 class _Descriptors:
@@ -265,7 +269,9 @@ def _others_may_write(found: os.stat_result) -> bool:
 
 
 def _keeps_modes(folder: Path) -> bool:
-    """Return whether the file system stores file modes. Some mounted file systems show the same mode for every file."""
+    """Return whether the file system stores file modes. Some mounted file systems show the same
+    mode for every file.
+    """
     with tempfile.TemporaryFile(dir=folder) as private:
         return not _others_may_write(os.fstat(private.fileno()))
 
@@ -308,9 +314,11 @@ class RealFiles:
                 _sync_folder(new.parent)
 
     def check_private(self, keeps_modes: Callable[[Path], bool] | None = None) -> None:
-        """See Files. Group write access is allowed: the group often has only one user, or exists only to share a volume.
+        """See Files. Group write access is allowed: the group often has only one user, or exists
+        only to share a volume.
 
-        ``data_dir`` itself may be a symbolic link. On Windows, only links are checked, because file modes do not show who has access.
+        ``data_dir`` itself may be a symbolic link. On Windows, only links are checked, because file
+        modes do not show who has access.
 
         ``keeps_modes`` tells whether a folder's file system stores modes. By default, we find that
         out by creating a file.
@@ -321,7 +329,8 @@ class RealFiles:
             raise _open_to_others(self._root, self._root)
         for folder, folders, files in os.walk(self._root):
             for path in (Path(folder, name) for name in folders + files):
-                # A file may disappear if another process is using the folder. Skip it: ``lock_folder`` raises FolderInUse next.
+                # A file may disappear if another process is using the folder. Skip it:
+                # ``lock_folder`` raises FolderInUse next.
                 with contextlib.suppress(FileNotFoundError):
                     found = path.lstat()
                     if stat.S_ISLNK(found.st_mode):

@@ -1,8 +1,8 @@
 """The log of a running node: appends and syncs entries, starts and removes segment files.
 
-Two terms come from :mod:`minicloud.storage.wal.segment`. Each record stores a *proven offset*, which
-says how much of the segment was already synced when the record was written. A *mark* is a record
-without entries. A clean shutdown appends one, only to store the final proven offset.
+Two terms come from :mod:`minicloud.storage.wal.segment`. Each record stores a *proven offset*,
+which says how much of the segment was already synced when the record was written. A *mark* is a
+record without entries. A clean shutdown appends one, only to store the final proven offset.
 """
 
 from __future__ import annotations
@@ -41,7 +41,9 @@ records, and would nearly double the bytes that are written.
 """
 
 _MARK = b""
-"""Payload of a mark: the empty record that a clean close writes, see :mod:`minicloud.storage.wal.segment`."""
+"""Payload of a mark: the empty record that a clean close writes, see
+:mod:`minicloud.storage.wal.segment`.
+"""
 
 
 def first_segment_content() -> bytes:
@@ -96,9 +98,9 @@ class Log:
         if newest.torn or self._has_unproven_entries(newest):
             self._carry_over(newest)
         elif newest.end > newest.proven or content.newest_version < LOG_VERSION:
-            # All entries are known to be on disk, so nothing needs to be copied. But we must not append to this segment:
-            # it has an old format, or it ends with a mark that may be only in the page cache.
-            # The first append starts a new segment instead.
+            # All entries are known to be on disk, so nothing needs to be copied. But we must not
+            # append to this segment: it has an old format, or it ends with a mark that may be only
+            # in the page cache. The first append starts a new segment instead.
             self._closed_content = newest
             # Only so that lost_segment notices if the file is replaced.
             self._open(self._segments[-1])
@@ -162,20 +164,25 @@ class Log:
         return self._segments
 
     def lost_segment(self) -> str:
-        """Return the path of a segment that somebody has removed, replaced or cut short; empty if there is none."""
+        """Return the path of a segment that somebody has removed, replaced or cut short; empty if
+        there is none.
+        """
         if self._file is not None and not self._file.is_in_place():
             return self._segments[-1].path
         return next((each.path for each in self._segments if not self._files.has(each.path, each.size)), "")
 
     def holds(self, index: int, term: int) -> bool:
-        """Return whether the log has, or had before compaction, an entry with that index and term."""
+        """Return whether the log has, or had before compaction, an entry with that index
+        and term.
+        """
         return self._terms.holds(index, term)
 
     def append(self, entries: Sequence[Entry], encoded: bytes) -> None:
         """Write entries as one record, in one system call. They are on disk after :meth:`sync`.
 
         Args:
-            entries: consecutive entries. The first one follows the end of the log, or replaces an existing entry.
+            entries: consecutive entries. The first one follows the end of the log, or replaces an
+                existing entry.
             encoded: the same entries, encoded by encode_entries.
 
         Raises:
@@ -191,7 +198,9 @@ class Log:
         self._note(entries)
 
     def _write(self, newest: Segment, data: bytes) -> None:
-        """Append a record. If a small one uses up the preallocated space, try to preallocate more."""
+        """Append a record. If a small one uses up the preallocated space, try to
+        preallocate more.
+        """
         end = newest.size + len(data)
         needs_zeros = end > self._zeroed and len(data) < LARGE_RECORD_BYTES
         ahead = max(0, min(AHEAD_BYTES, self._segment_bytes - end)) if needs_zeros else 0
@@ -244,7 +253,9 @@ class Log:
                 self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
 
     def begin_segment(self) -> None:
-        """Start a new segment, unless the newest has no entries. Raises DiskUnavailable: nothing changed."""
+        """Start a new segment, unless the newest has no entries. Raises DiskUnavailable: nothing
+        changed.
+        """
         self.sync()
         newest = self._segments[-1]
         if self._closed_content is not None:
@@ -265,7 +276,8 @@ class Log:
             self._discard([self._segments.pop(0).path])
 
     def prepare_restart(self, next_index: int) -> Segment:
-        """Write the first segment of a new, empty log under a temporary name. Pass the result to :meth:`restart`.
+        """Write the first segment of a new, empty log under a temporary name. Pass the result to
+        :meth:`restart`.
 
         The two steps are separate so that a full disk is noticed here, before anything has changed.
 
@@ -275,7 +287,9 @@ class Log:
         return self._prepare(SegmentHeader(next_index, starts_log=True))
 
     def restart(self, new: Segment) -> None:
-        """Replace the log atomically with the result of :meth:`prepare_restart`. Returns once the change is on disk."""
+        """Replace the log atomically with the result of :meth:`prepare_restart`. Returns once the
+        change is on disk.
+        """
         # This comes first so that, if it fails, the object still describes the old segments.
         self._begin(new)
         old = self._segments[:-1]

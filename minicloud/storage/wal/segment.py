@@ -1,6 +1,7 @@
 """One segment of the log: its format, and how to tell a torn write from damage.
 
-A segment consists of a line with its kind and version, a header record, and log records. Each log record has
+A segment consists of a line with its kind and version, a header record, and log records. Each log
+record has
 
 =========  ============================================================================================
 bytes      what
@@ -12,30 +13,35 @@ the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; em
 
 **The tail.** An invalid record at an offset X of the newest segment is either torn or damaged.
 
-- *Torn*: it was written, but not synced before the power failed. Neither this record nor any later one was
-  acknowledged, so the log ends at X.
+- *Torn*: it was written, but not synced before the power failed. Neither this record nor any later
+  one was acknowledged, so the log ends at X.
 - *Damaged*: it was synced, and corrupted later. The whole log is then unusable.
 
-If a later record has a proven offset above X, the record at X was synced, so it is damaged. Otherwise, the record at X and all
-later ones were part of one sync that may not have finished. The disk writes sectors in any order, so an unfinished sync can leave
-holes: unwritten sectors, which still hold zeros. There are two cases:
+If a later record has a proven offset above X, the record at X was synced, so it is damaged.
+Otherwise, the record at X and all later ones were part of one sync that may not have finished. The
+disk writes sectors in any order, so an unfinished sync can leave holes: unwritten sectors, which
+still hold zeros. There are two cases:
 
-- A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is torn. Without a hole, it was
-  written completely and must have been damaged later.
-- No valid record follows. The record at X is treated as torn, although it may be damaged. To make such damage detectable, a
-  clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records. If the mark
-  is lost together with the last records, :mod:`minicloud.storage.extent` notices that.
+- A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is
+  torn. Without a hole, it was written completely and must have been damaged later.
+- No valid record follows. The record at X is treated as torn, although it may be damaged. To make
+  such damage detectable, a clean close appends a *mark*: a record without entries, whose proven
+  offset covers all earlier records. If the mark is lost together with the last records,
+  :mod:`minicloud.storage.extent` notices that.
 
-**Zeros.** Space in the newest segment is preallocated with zeros. Most appends then leave the file size unchanged, so the sync
-need not write a new size and takes half the time. If only zeros follow the last record, nothing is torn.
+**Zeros.** Space in the newest segment is preallocated with zeros. Most appends then leave the file
+size unchanged, so the sync need not write a new size and takes half the time. If only zeros follow
+the last record, nothing is torn.
 
-**Replacement.** Valid records are never changed on disk. A record may begin at an index that the log already has. It then
-replaces the entry at that index and all entries after it, including those in earlier segments.
+**Replacement.** Valid records are never changed on disk. A record may begin at an index that the
+log already has. It then replaces the entry at that index and all entries after it, including those
+in earlier segments.
 
-**Restart.** Records after the highest proven offset may be only in the page cache. Syncing them again is not enough: if an
-earlier sync failed, the system treats their pages as written and skips them. So a restart copies these records to a new segment,
-which is synced before it is renamed. The new header says how much of the previous segment is valid.
-"""
+**Restart.** Records after the highest proven offset may be only in the page cache. Syncing them
+again is not enough: if an earlier sync failed, the system treats their pages as written and skips
+them. So a restart copies these records to a new segment, which is synced before it is renamed. The
+new header says how much of the previous segment is valid.
+"""  # noqa: W505
 
 from __future__ import annotations
 
@@ -53,7 +59,9 @@ from minicloud.wire.limits import MAX_MANY_BYTES
 LOG_FOLDER = "log"
 
 LOG_VERSION = 2
-"""Version of new segments. In version 1 each record holds one entry, and no space is preallocated."""
+"""Version of new segments. In version 1 each record holds one entry, and no space is
+preallocated.
+"""
 
 _KIND = "log"
 _PROVEN_BYTES = 4
@@ -61,15 +69,18 @@ _NO_HEADER = bytes(HEADER_BYTES)
 _UNWRITTEN = bytes(12)
 """Only preallocated space has this many zeros in a row. Entries are JSON, which has none."""
 _SECTOR_BYTES = 512
-"""The smallest unit that a disk writes completely or not at all; larger sectors are multiples of it."""
+"""The smallest unit that a disk writes completely or not at all; larger sectors are multiples of
+it.
+"""
 _HEADER_READ_BYTES = 4096
 """Upper bound on the size of the first line plus the header."""
 _ENTRY_FRAME_BYTES = 2048
 """Upper bound on the size of an encoded entry without its command."""
 _NAME = re.compile(r"([0-9]{16})\.log")
 _POSSIBLE_RECORD = re.compile(rb"\x00(?!\x00{11})")
-"""Matches where a record can begin: at a zero byte, the high byte of its length. It does not match at twelve zeros in a row, which
-are unwritten space."""
+"""Matches where a record can begin: at a zero byte, the high byte of its length. It does not match
+at twelve zeros in a row, which are unwritten space.
+"""
 
 assert MAX_MANY_BYTES + _ENTRY_FRAME_BYTES + _PROVEN_BYTES <= MAX_PAYLOAD_BYTES, "the largest entry fits"
 
@@ -79,11 +90,17 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """The log index at which this segment begins. Entries copied from the previous segment count as part of this one."""
+    """The log index at which this segment begins. Entries copied from the previous segment count as
+    part of this one.
+    """
     previous_bytes: int = 0
-    """How many bytes of the previous segment are valid. Any records after those bytes were torn, or were copied to this segment."""
+    """How many bytes of the previous segment are valid. Any records after those bytes were torn, or
+    were copied to this segment.
+    """
     carried_bytes: int = 0
-    """Size of the records that were copied from the previous segment. They were synced together with this header."""
+    """Size of the records that were copied from the previous segment. They were synced together
+    with this header.
+    """
     starts_log: bool = False
     """Whether the log starts here, at ``next_index``. Earlier segments are then obsolete."""
     version: int = LOG_VERSION
@@ -98,7 +115,9 @@ class Segment:
     size: int
     """How many bytes of the segment are valid."""
     first_index: int
-    """The log index at which the segment begins. It is lowered if a record replaces entries before that index."""
+    """The log index at which the segment begins. It is lowered if a record replaces entries before
+    that index.
+    """
 
     @property
     def path(self) -> str:
@@ -157,7 +176,8 @@ def new_segment(number: int, header: SegmentHeader, carried: Iterable[bytes] = (
 
 
 def encode_records(number: int, offset: int, proven: int, payloads: Iterable[bytes]) -> bytes:
-    """Encode payloads as records to be written at ``offset`` of segment ``number``. An empty payload makes a mark.
+    """Encode payloads as records to be written at ``offset`` of segment ``number``. An empty
+    payload makes a mark.
 
     ``proven`` is how many bytes of the segment are synced now.
     """
@@ -174,7 +194,8 @@ def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
     """Return a segment's header, and where its records begin.
 
     Raises:
-        Damaged, UnsupportedFormat: the header is unreadable. It cannot be torn: a segment is synced before it gets its final name.
+        Damaged, UnsupportedFormat: the header is unreadable. It cannot be torn: a segment is synced
+            before it gets its final name.
     """
     path = segment_path(number)
     file = files.open_read(path)
@@ -205,7 +226,9 @@ class SegmentChecker:
         """The position of ``_pending`` in the file."""
 
     def feed(self, data: bytes) -> None:
-        """Check the next piece. The first must hold the first line. Raises Damaged or UnsupportedFormat."""
+        """Check the next piece. The first must hold the first line. Raises Damaged or
+        UnsupportedFormat.
+        """
         segment = self._segment
         position = 0 if self._offset else check_magic(data, _KIND, segment.path, _version_of(data))
         self._pending += data
@@ -252,7 +275,9 @@ def read_older_segment(files: Files, number: int, start: int, size: int) -> Segm
 
 
 def is_unfinished(files: Files, number: int, size: int) -> bool:
-    """Return whether a segment with ``size`` valid bytes was copied before they were all written."""
+    """Return whether a segment with ``size`` valid bytes was copied before they were
+    all written.
+    """
     data = read_all(files, segment_path(number))[:size]
     return len(data) < size or _UNWRITTEN in data
 
@@ -277,7 +302,9 @@ def read_newest_segment(files: Files, number: int, header: SegmentHeader, start:
 
 
 def _read_records(data: memoryview, number: int, content: SegmentContent) -> BadFrame | None:
-    """Read records into ``content``, starting at ``content.end``. Return the first error, or None if all records are valid."""
+    """Read records into ``content``, starting at ``content.end``. Return the first error, or None
+    if all records are valid.
+    """
     position = content.end
     while position < len(data):
         if data[position : position + HEADER_BYTES] == _NO_HEADER and not bytes(data[position:]).strip(b"\0"):
@@ -301,7 +328,9 @@ def _proven(payload: memoryview) -> int:
 
 
 def _is_torn(data: memoryview, number: int, bad: int) -> bool:
-    """Return whether the invalid record at offset ``bad`` can be a torn write (see the top of this file)."""
+    """Return whether the invalid record at offset ``bad`` can be a torn write (see the top of this
+    file).
+    """
     first_later = 0
     for position, payload in _later_records(data, number, bad):
         if _proven(payload) > bad:
@@ -310,7 +339,8 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
     if not first_later:
         return True
     length = max(1, first_later - bad - HEADER_BYTES)  # the record's own length field may be damaged
-    # Even an intact record begins with zeros: the high bytes of its length. Skip them when looking for an unwritten sector.
+    # Even an intact record begins with zeros: the high bytes of its length. Skip them when looking
+    # for an unwritten sector.
     leading_zeros = 4 - (length.bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 
@@ -336,7 +366,9 @@ def _plausible_record(data: memoryview, position: int, number: int) -> memoryvie
 
 
 def _misses_a_sector(data: memoryview, start: int, end: int) -> bool:
-    """Return whether a sector in ``data[start:end]`` is all zeros. The first and last sector may be partial."""
+    """Return whether a sector in ``data[start:end]`` is all zeros. The first and last sector may be
+    partial.
+    """
     while start < end:
         sector_end = min(end, (start // _SECTOR_BYTES + 1) * _SECTOR_BYTES)
         if not any(data[start:sector_end]):

@@ -160,7 +160,9 @@ def check_key(key: str) -> None:
 
 
 def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> bytes:
-    """Return the value from ``value`` or ``value_base64``, exactly one of which must be set. Raises Problem (400 or 413)."""
+    """Return the value from ``value`` or ``value_base64``, exactly one of which must be set. Raises
+    Problem (400 or 413).
+    """
     if (text is None) == (raw is None):
         raise Code.BAD_BODY("expected either value or value_base64")
     value = text.encode("utf-8") if text is not None else raw or b""

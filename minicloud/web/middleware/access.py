@@ -23,7 +23,9 @@ from minicloud.web.routing import Access
 from minicloud.web.settings import WebSettings
 
 MEMBER_PROOF = b"minicloud-member-proof"
-"""Name of the header that proves that a member forwarded the request. Its value is ``WebSettings.member_proof``."""
+"""Name of the header that proves that a member forwarded the request. Its value is
+``WebSettings.member_proof``.
+"""
 
 JOIN_PROOFS = b"minicloud-join-proofs"
 """Name of the header in which a joining node sends one member proof for each of its secrets,
@@ -70,7 +72,9 @@ def digest_of(secret: bytes) -> bytes:
 
 
 def host_of(authority: str) -> str | None:
-    """Return the host of ``host[:port]``, in lower case and without brackets; None if the text is malformed."""
+    """Return the host of ``host[:port]``, in lower case and without brackets; None if the text is
+    malformed.
+    """
     match = _HOST.fullmatch(authority)
     return None if match is None else match[1].strip("[]").lower().rstrip(".")
 

@@ -108,7 +108,9 @@ def _items(headers: Headers, name: bytes) -> set[bytes]:
 
 
 def prefers(headers: Headers, content_type: bytes) -> bool:
-    """Return whether ``Accept`` names a content type, and does not rank JSON higher (RFC 9110, section 12.5.1)."""
+    """Return whether ``Accept`` names a content type, and does not rank JSON higher (RFC 9110,
+    section 12.5.1).
+    """
     accept = headers.get(b"accept", b"").lower()
     if content_type not in accept:
         return False
@@ -134,7 +136,8 @@ CONDITIONS = (
     Header("If-Match", "Only if the key is at this revision; `*`: only if it exists.", *_PATTERN_AND_PROBLEMS),
     Header(
         "If-None-Match",
-        "`*`: only if the key does not exist. A GET may send a revision instead, and gets a 304 if the key has not changed.",
+        "`*`: only if the key does not exist. "
+        "A GET may send a revision instead, and gets a 304 if the key has not changed.",
         *_PATTERN_AND_PROBLEMS,
     ),
 )
@@ -165,7 +168,9 @@ def write_precondition(headers: Headers) -> Precondition:
 
 
 def not_modified(headers: Headers, revision: int) -> bool:
-    """Return whether ``If-None-Match`` of a GET names the revision. Weak tags match, too (RFC 9110, section 13.1.2)."""
+    """Return whether ``If-None-Match`` of a GET names the revision. Weak tags match, too (RFC 9110,
+    section 13.1.2).
+    """
     values = headers.get(b"if-none-match")
     return values is not None and _matches(values, revision, allow_weak=True)
 
@@ -181,7 +186,9 @@ def is_outdated(headers: Headers, revision: int | None) -> bool:
 
 
 def mismatched(headers: Headers, revision: int | None) -> bool:
-    """Return whether a GET must get a 412 because of its ``If-Match``. ``revision`` is None if the key does not exist."""
+    """Return whether a GET must get a 412 because of its ``If-Match``. ``revision`` is None if the
+    key does not exist.
+    """
     values = headers.get(b"if-match")
     if values is None:
         return False
@@ -205,7 +212,8 @@ def _revisions(text: bytes) -> tuple[int, ...]:
         tag = _REVISION_TAG.fullmatch(part.strip(b" \t"))
         if tag is None or int(tag[1]) > MAX_INT:
             raise Code.BAD_CONDITION(
-                f'expected * or up to {MAX_CONDITION_TAGS} revisions, separated by commas ("7", "9"); weak tags never match'
+                f'expected * or up to {MAX_CONDITION_TAGS} revisions, separated by commas ("7", "9"); '
+                "weak tags never match"
             )
         revisions.append(int(tag[1]))
     return tuple(revisions)

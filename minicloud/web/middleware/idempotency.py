@@ -47,7 +47,8 @@ def only_once(
 ) -> RetryableCommand | RenewLease | IdempotentRequest:
     """If the request has an ``Idempotency-Key``, wrap the command so that it is applied only once.
 
-    A request may propose several commands; ``number`` is this command's index. A retry numbers its commands the same way.
+    A request may propose several commands; ``number`` is this command's index. A retry numbers its
+    commands the same way.
     """
     idempotency_key = request.headers.get(b"idempotency-key")
     if idempotency_key is None or isinstance(command, RenewLease):

@@ -25,7 +25,9 @@ SINGLE_USE = Header("Minicloud-Ticket", "With `single-use`, a released ticket ca
 RELEASED = Header("Minicloud-Ticket", "With `released`, this last renewal of a lock counts as its release.", ".*", ())
 
 MAX_TICKETS = 50_000
-"""How many tickets are remembered. They take about 7 MB, and cover 100 s at 500 releases a second."""
+"""How many tickets are remembered. They take about 7 MB, and cover 100 s at 500 releases
+a second.
+"""
 
 
 class ReleasedTickets:
@@ -48,7 +50,9 @@ class ReleasedTickets:
         return hashed in self._hashes and not self._node.store.tokens.is_gone(self._hashes[hashed])
 
     def add(self, key: str, ticket: str, token: Token | None) -> None:
-        """Remember a ticket. Call this before its release is proposed, so that no attempt can follow it."""
+        """Remember a ticket. Call this before its release is proposed, so that no attempt can
+        follow it.
+        """
         if self._node.follows_another_node or self.has(key, ticket):
             return
         self._hashes[hash((key, ticket))] = token

@@ -1,4 +1,6 @@
-"""Parses the manual's Markdown. The pages and the search index share this, so their anchors agree."""
+"""Parses the manual's Markdown. The pages and the search index share this, so their
+anchors agree.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""``GET /openapi.json``: describes all routes in the OpenAPI format, version 3.1. Everything comes from the routes' declarations."""
+"""``GET /openapi.json``: describes all routes in the OpenAPI format, version 3.1. Everything comes
+from the routes' declarations.
+"""
 
 from __future__ import annotations
 
@@ -151,7 +153,9 @@ class Description:
         self._schemas: dict[str, Any] = {}
 
     def encode(self) -> bytes:
-        """Return the description as JSON. Double backticks from docstrings become single ones, for Markdown."""
+        """Return the description as JSON. Double backticks from docstrings become single ones, for
+        Markdown.
+        """
         return json_line(self.document()).replace(b"``", b"`")
 
     def document(self) -> dict[str, Any]:
@@ -247,7 +251,9 @@ class Description:
         return content
 
     def _schema(self, described: Any) -> dict[str, Any]:
-        """Return the schema of a type. Add the schemas of the structs that it uses to ``self._schemas``."""
+        """Return the schema of a type. Add the schemas of the structs that it uses to
+        ``self._schemas``.
+        """
         (schema,), structs = msgspec.json.schema_components((described,), ref_template=_SCHEMAS + "{name}")
         for struct in _structs_in(msgspec.inspect.type_info(described)):
             name = struct.cls.__name__

@@ -12,8 +12,8 @@ modules:
 A client may send the same request several times with the same ``Idempotency-Key``; each of these is
 an *attempt*. A *step* is one ``Rewrite`` command, which makes one revision.
 
-Only an undo needs ``undo_filters``, which removes keys from a plan, and ``undo_errors``, which builds
-the messages about keys that the undo cannot take back.
+Only an undo needs ``undo_filters``, which removes keys from a plan, and ``undo_errors``, which
+builds the messages about keys that the undo cannot take back.
 
 An undo does not change every key that it finds. These terms say why:
 

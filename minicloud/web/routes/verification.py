@@ -30,8 +30,8 @@ class VerifyDocument(msgspec.Struct):
     """Body of the response to POST /raft/verify."""
 
     after: int | None
-    """A node is done when one of the ``verifications`` in its ``/raft/status`` has a higher ``index``.
-    Null if the cluster has never stored anything, so that there is nothing to verify.
+    """A node is done when one of the ``verifications`` in its ``/raft/status`` has a higher
+    ``index``. Null if the cluster has never stored anything, so that there is nothing to verify.
     """
 
 

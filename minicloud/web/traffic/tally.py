@@ -48,7 +48,9 @@ class TopRowDocument(msgspec.Struct, kw_only=True):
     request: str
     """Such as ``PUT /kv/carts/…``. The ellipsis stands for the rest of the keys."""
     forwarded: bool
-    """Whether followers have forwarded these requests. They count them, so this row has only the time."""
+    """Whether followers have forwarded these requests. They count them, so this row has only the
+    time.
+    """
     busy_seconds: float
     """How long the node worked on these requests, without consensus and the disk."""
     requests: int
@@ -160,11 +162,15 @@ class Tally:
         return sorted(documents, key=lambda row: (row.busy_seconds, row.open), reverse=True)
 
     def _is_hidden(self, request: Request) -> bool:
-        """Hide the observers, and the envelope of forwarded writes: its time belongs to those writes."""
+        """Hide the observers, and the envelope of forwarded writes: its time belongs to those
+        writes.
+        """
         return request.route == "/top?wait" or (request.route == BATCH_PATH and self._is_forwarded(request))
 
     def _is_forwarded(self, request: Request) -> bool:
-        """Any client could send the header. So in a cluster with a secret, only members are believed."""
+        """Any client could send the header. So in a cluster with a secret, only members are
+        believed.
+        """
         if FORWARDED_FROM not in request.headers:
             return False
         return request.is_inner or request.is_from_member or not self._access.member_proofs

@@ -1,7 +1,8 @@
 """Finds the author and the note of a write. The history of the keys records both.
 
-An attribution also carries an application's token to the leader's check in ``node.writes.revocations``.
-So each command that a route proposes for an application needs an attribution from this module.
+An attribution also carries an application's token to the leader's check in
+``node.writes.revocations``. So each command that a route proposes for an application needs an
+attribution from this module.
 """
 
 from __future__ import annotations

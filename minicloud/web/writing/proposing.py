@@ -1,4 +1,6 @@
-"""How a route writes: the leader proposes a command, and a follower redirects or forwards the request."""
+"""How a route writes: the leader proposes a command, and a follower redirects or forwards the
+request.
+"""
 
 from __future__ import annotations
 

@@ -130,7 +130,9 @@ def environment_of(declared_type: DeclaredType) -> list[Any]:
 
 
 def ignores_arguments(declared_type: DeclaredType) -> bool:
-    """Return whether this is a BaseSettings that would drop our values, and read only other sources."""
+    """Return whether this is a BaseSettings that would drop our values, and read only other
+    sources.
+    """
     try:
         arguments, sources = _chosen_sources(declared_type.kind)
     except REFUSALS:  # The model's constructor meets the same error.
@@ -139,7 +141,9 @@ def ignores_arguments(declared_type: DeclaredType) -> bool:
 
 
 def _chosen_sources(model: Any) -> tuple[Any, Sequence[Any]]:
-    """Return the source for a BaseSettings' arguments, and the sources that the model has chosen."""
+    """Return the source for a BaseSettings' arguments, and the sources that the model
+    has chosen.
+    """
     library = sys.modules.get("pydantic_settings")
     if library is None or not issubclass(model, library.BaseSettings):
         return None, ()

@@ -91,7 +91,9 @@ def model_validators_of(model: Any) -> dict[str, str]:
 
 
 def is_built_by_pydantic(model: type) -> bool:
-    """Return whether a class that is not pydantic's own must still be left to an enclosing model."""
+    """Return whether a class that is not pydantic's own must still be left to an
+    enclosing model.
+    """
     fields = dataclasses.fields(model) if dataclasses.is_dataclass(model) else ()
     return is_typeddict(model) or any(_is_pydantic_field(each.default) for each in fields)
 
@@ -239,7 +241,9 @@ def _declared_names(name: str, info: Any, config: Mapping[str, Any]) -> tuple[De
 
 
 def _alias_paths(alias: Any) -> list[tuple[str, ...]]:
-    """Return the paths of a name, an ``AliasPath`` or ``AliasChoices``, unless they have an index."""
+    """Return the paths of a name, an ``AliasPath`` or ``AliasChoices``, unless they have
+    an index.
+    """
     return [path for path in _all_alias_paths(alias) if all(isinstance(part, str) for part in path)]
 
 

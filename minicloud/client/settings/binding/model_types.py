@@ -145,7 +145,9 @@ def type_of_model(model: object) -> DeclaredType:
 
 
 def narrowed_to_default(declared_type: DeclaredType, default: object) -> DeclaredType:
-    """Return the type of ``Replica`` for ``db: Db = Replica()``, so that a key does not change the class."""
+    """Return the type of ``Replica`` for ``db: Db = Replica()``, so that a key does not change the
+    class.
+    """
     if declared_type.form is not Form.MODEL or declared_type.kind not in type(default).__mro__[1:]:
         return declared_type
     try:
@@ -162,9 +164,13 @@ class _Scope:
     is_in_pydantic: bool = False
     type_arguments: Mapping[object, DeclaredType] = field(factory=dict)
     open_aliases: tuple[object, ...] = ()
-    """The ``type`` statements that are being described. Inside itself, such a type counts as Any."""
+    """The ``type`` statements that are being described. Inside itself, such a type counts
+    as Any.
+    """
     known_fields: dict[object, list[tuple[ModelField, DeclaredType]]] = field(factory=dict)
-    """The fields of the models so far. All scopes share this, because a model may contain itself."""
+    """The fields of the models so far. All scopes share this, because a model may
+    contain itself.
+    """
 
     def describe(self, annotation: Any) -> DeclaredType:
         """Return the type of an annotation."""
