@@ -37,7 +37,7 @@ def test_lines_wait_for_a_blocked_reader_and_those_beyond_the_limit_are_counted(
 @pytest.mark.thorough
 def test_a_process_ends_although_its_log_is_blocked():
     script = (
-        "import sys; from minicloud.common import background_writer; background_writer.EXIT_WAIT_S = 0.1\n"
+        "import sys; from minicloud.common.system import background_writer; background_writer.EXIT_WAIT_S = 0.1\n"
         f"background_writer.never_blocking(sys.stdout, str).write('x' * {len(LONG)})"
     )
     with subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, env=environment()) as process:
@@ -49,7 +49,7 @@ def test_a_process_ends_although_its_log_is_blocked():
 def test_the_last_message_of_cloudctl_reaches_a_slow_reader(end):
     script = (
         "import sys; from minicloud.cli import interrupts; from minicloud.cli.display import output\n"
-        "from minicloud.common import background_writer\n"
+        "from minicloud.common.system import background_writer\n"
         f"background_writer.WAIT_S = 0; background_writer.EXIT_WAIT_S = {START_LIMIT_S}\n"
         f"output.never_wait_for_stderr(); output.write_message('x' * {len(LONG)}); output.write_message('last')\n"
         f"print(flush=True); {end}"

@@ -374,7 +374,7 @@ def test_new_and_moved_folders_are_synced_at_once(tmp_path, monkeypatch):
 WITHOUT_DESCRIPTORS = """
 import contextlib, os, resource, sys
 from pathlib import Path
-from minicloud.common import held_files
+from minicloud.common.system import held_files
 from minicloud.storage.hard_state import read_hard_state
 from minicloud.raft.entries import HardState
 from minicloud.storage.fs.real_files import RealFiles
