@@ -36,7 +36,7 @@ FIRST_TERM = 1
 
 @define
 class BootstrapBackup:
-    """The keys of a backup, as the first content of a new cluster.
+    """The backup whose keys fill a new cluster.
 
     The backup is read twice, by ``check`` and by ``write``. Both work in small steps, so that they
     do not block the reactor.

@@ -1,8 +1,8 @@
 """Tracks the foreign clusters that this node has met recently.
 
-We have *contact* with a foreign cluster if one of its nodes answers our status request,
-or connects to our Raft port. Unlike the decisions in :mod:`minicloud.clustering.foreign_clusters`,
-contacts are kept only in memory, and are soon forgotten.
+We have *contact* with a foreign cluster if one of its nodes answers our status request, or connects
+to our Raft port. Unlike the decisions in :mod:`minicloud.clustering.foreign_clusters`, contacts are
+kept only in memory, and are soon forgotten.
 """
 
 from __future__ import annotations

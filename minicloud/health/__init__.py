@@ -6,6 +6,8 @@
 ``quorum``, ``conflicts``, ``replicas``, ``maintenance``, ``access``, ``stability`` and ``slowness``
 each look for one kind of trouble, and yield *findings*. The *verdict* is the most urgent finding.
 ``causes`` explains the changes of leader.
+
+Begin with ``judge`` in this file, which returns the verdict.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads what users supply: files, pipes and request bodies.
+"""Parses the text that users supply in files, pipes and request bodies.
 
 ``text`` decodes bytes in any common encoding. ``json_text``, ``yaml_text``, ``toml_text``,
 ``env_text`` and ``properties_text`` parse the decoded text. They keep numbers as they are written,

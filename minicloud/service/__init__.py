@@ -7,4 +7,6 @@
 - ``runtime`` measures and tunes the process: its event loop, memory, files and signals.
 - ``logs`` formats the log, and ``log_sinks`` rotates and times its file.
 - ``health`` is the health check for containers.
+- ``leader_probe`` checks that this node can reach the leader's HTTP address.
+- ``check`` implements ``--check``, and ``recover`` implements ``cloudctl recover``.
 """

@@ -12,7 +12,7 @@ the history. The other sub-packages hold more code that several routes share:
 - ``bodies``: the JSON in requests and responses.
 - ``listings``: cursors, and long lists of keys.
 - ``waits``: long polls and the heartbeats of watches.
-- ``rewriting``: undo and apply.
+- ``rewriting``: undo, apply, copy and move.
 - ``events``: live information about the cluster.
 - ``traffic``: who keeps the node busy.
 - ``pages``: the dashboard's files, the manual and ``/openapi.json``.

@@ -1,5 +1,5 @@
 """Helpers that depend on the operating system: clocks, files, ports and scheduling.
 
-Each module stands by itself. The most widely used are ``clock``, the clock of nodes and clients,
-and ``private_files``, which writes files that contain secrets.
+Each module stands by itself. For example, ``clock`` is the clock of nodes and clients, and
+``private_files`` writes files that contain secrets.
 """

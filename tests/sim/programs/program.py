@@ -227,7 +227,7 @@ class Program:
         if refusal.problem.status == 401:  # The call has used a revoked token.
             return Unauthorized in refusals
         code = refusal.problem.code
-        if code == "store_full":  # A full disk may refuse the seal, too.
+        if code == "store_full":  # A full disk may also refuse the empty transaction that makes a refusal final.
             return self._may_be_full
         return not call.can_be_sealed and code in ("conflict", "key_not_found", "not_kept")
 

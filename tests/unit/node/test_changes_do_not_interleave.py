@@ -1,4 +1,4 @@
-"""A command's last check sees every write that precedes the command in the log."""
+"""The check of a command's precondition sees every write that precedes the command in the log."""
 
 import pytest
 

@@ -63,7 +63,7 @@ class Form(Enum):
 
 @frozen(eq=False, repr=False)
 class DeclaredType:
-    """A declared type."""
+    """The type that a model, or one of its fields, declares."""
 
     form: Form
     kind: Any
