@@ -1,6 +1,6 @@
 // Parses the lines of a .env file that mean the same in every dialect.
 //
-// This is a subset of minicloud/inputs/env_text.py. Shells, Docker and python-dotenv disagree about
+// This is a subset of minicloud/parsing/env_text.py. Shells, Docker and python-dotenv disagree about
 // `\`, `$` and `#`, so a value must not have them.
 
 /** @typedef {{line: number, name: string, value: string}} Assignment */

@@ -22,8 +22,8 @@ MAX_ROUND_KEYS = 20_000
 
 
 @frozen
-class Precondition:
-    """The condition of one command."""
+class LeaderPrecondition:
+    """The condition of one command. Unlike ``kv.commands.Precondition``, it is not logged."""
 
     run: Callable[[], CheckFailed | None]
     """Returns None if the condition holds in the store. It may be called more than once."""
@@ -41,13 +41,13 @@ class CheckRound:
     """The keys that the round's commands may change. The store does not show these changes yet."""
     _key_count: int = 0
 
-    def admit(self, check: Precondition) -> bool:
+    def admit(self, check: LeaderPrecondition) -> bool:
         """Count a check's keys, and return whether it can run now. The first check always can."""
         if self._key_count >= MAX_ROUND_KEYS:
             return False
         self._key_count += len(check.read_keys) + len(check.written_keys)
         return not self._written_keys or self._written_keys.isdisjoint(check.read_keys)
 
-    def record_pass(self, check: Precondition) -> None:
+    def record_pass(self, check: LeaderPrecondition) -> None:
         """Note that a check has passed, so its command precedes the round's later commands."""
         self._written_keys.update(check.written_keys)

@@ -51,7 +51,7 @@ from minicloud.node.instruments import NodeInstruments
 from minicloud.node.quotas.priority import is_expiry
 from minicloud.node.quotas.quota import Quota
 from minicloud.node.settings import NO_LEADER_TIMEOUT_S
-from minicloud.node.writes.preconditions import CheckRound, Precondition
+from minicloud.node.writes.preconditions import CheckRound, LeaderPrecondition
 from minicloud.node.writes.revocations import ByToken, Revocations, removed_names
 from minicloud.node.writes.timestamps import Timestamper
 from minicloud.raft.configuration import Member
@@ -105,7 +105,7 @@ class _Proposal(Struct, eq=False):
     started_s: float
     deadline_s: float
     attribution: Attribution
-    precondition: Precondition | None
+    precondition: LeaderPrecondition | None
 
 
 class _ProposalBatch(Struct, eq=False):
@@ -193,7 +193,7 @@ class Proposals:
         timeout_s: float,
         on_outcome: OnOutcome,
         attribution: Attribution,
-        precondition: Precondition | None,
+        precondition: LeaderPrecondition | None,
     ) -> None:
         """Queue a command for :meth:`append_new`, or reject it at once; see Node.submit."""
         if type(command) is IdempotentRequest and type(command.command) is Put:

@@ -76,13 +76,13 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         ),
     ],
     "A refusal is final": [
-        Simulated("of a write", check="a write that has failed changes nothing", bug="refusal_is_not_sealed"),
+        Simulated("of a write", check="a write that has failed changes nothing", bug="refusal_is_not_made_final"),
         Simulated("of a lock", check="a refused lock is not taken later", bug="refused_ticket_is_not_withdrawn"),
         NotSimulated(
             "of a lease",
             needs="a store that is full of leases",
             file="unit/client/test_final_refusals.py",
-            test="test_a_seal_follows_only_an_unanswered_attempt",
+            test="test_an_empty_transaction_follows_only_an_unanswered_attempt",
         ),
         Simulated(
             "or else the outcome is unknown",

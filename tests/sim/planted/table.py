@@ -259,7 +259,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "mirror_is_stale_too_late": (1, "a mirror is current or stale"),
     "retry_has_a_new_key": (0, "a write counts once"),
     "unknown_outcome_called_unavailable": (6, "a write that has failed changes nothing"),
-    "refusal_is_not_sealed": (31, "a write that has failed changes nothing"),
+    "refusal_is_not_made_final": (31, "a write that has failed changes nothing"),
     "attempts_ignore_the_deadline": (2, "no call outlives its timeout"),
     "mirror_shows_half_a_revision": (1, "a mirror shows only states that existed"),
     "sync_trusts_an_old_connection": (23, "after sync, a mirror has all earlier writes"),

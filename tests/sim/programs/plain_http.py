@@ -31,8 +31,8 @@ async def use_up_a_key(program: Program) -> None:
     secret = program.fleet.secrets.get(program.host.node_id, "")
     with first_attempt_delayed(program, name):
         put = await _write(program, "PUT", f"/kv/{program.key}?forward", program.new_value(), secret, name)
-        sealed = await _write(program, "POST", "/txn?forward", b"{}", secret, name)
-    if not sealed.has_failed:
+        finalizing = await _write(program, "POST", "/txn?forward", b"{}", secret, name)
+    if not finalizing.has_failed:
         program.fleet.world.reached.add("keys that are used up")
         program.fleet.final_checks.append(lambda: expect(put, len(program.log.effects_of(put.note)), 0, USED_UP))
 

@@ -70,7 +70,7 @@ class MethodCall:
     """Whether it may write in several revisions, and fail after some."""
     keeps_later_writes: bool = False
     """Whether its later steps must leave alone the keys that have changed since its first."""
-    can_be_sealed: bool = True
+    can_be_made_final: bool = True
     """Whether the client can make a refusal final after a lost attempt. For most undos, it cannot."""
     only_server: str | None = None
     """The one server that is asked. None for a client, which tries them all."""
@@ -169,13 +169,13 @@ class Program:
         extra_s: float = 0.0,
         has_steps: bool = False,
         keeps_later_writes: bool = False,
-        can_be_sealed: bool = True,
+        can_be_made_final: bool = True,
         only_server: str | None = None,
     ) -> MethodCall:
         """Call ``send`` with a new note, as in ``call``. At the end of the run, the write must have taken effect as often as it said."""
         call = MethodCall(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
         call.keeps_later_writes = keeps_later_writes
-        call.can_be_sealed = can_be_sealed
+        call.can_be_made_final = can_be_made_final
         call.only_server = only_server
         self.fleet.writes.append(call)
         await self._finish(call, send(call.note), refusals, extra_s)
@@ -229,7 +229,7 @@ class Program:
         code = refusal.problem.code
         if code == "store_full":  # A full disk may also refuse the empty transaction that makes a refusal final.
             return self._may_be_full
-        return not call.can_be_sealed and code in ("conflict", "key_not_found", "not_kept")
+        return not call.can_be_made_final and code in ("conflict", "key_not_found", "not_kept")
 
     @property
     def _may_be_full(self) -> bool:

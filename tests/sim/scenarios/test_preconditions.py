@@ -10,7 +10,7 @@ from minicloud.node.errors import CheckFailed, NotLeader, Overloaded, ProposalLo
 from minicloud.node.quotas import trial_run
 from minicloud.node.quotas.quota import Quota
 from minicloud.node.writes import preconditions, proposals
-from minicloud.node.writes.preconditions import Precondition
+from minicloud.node.writes.preconditions import LeaderPrecondition
 from minicloud.raft.messages import AppendEntries
 from tests.sim.stage import ELECTION_S, Traffic, ask, elect, isolate, others, propose_directly, rejoin, settle, world_of
 
@@ -38,7 +38,7 @@ class Leader:
             record = self.node.store.get(unless)
             return None if record is None else CheckFailed(unless, record.revision)
 
-        return Precondition(run, read_keys=[unless], written_keys=[key])
+        return LeaderPrecondition(run, read_keys=[unless], written_keys=[key])
 
     def errors(self, *responses):
         """Wait for responses, and return the type of each error, or None."""

@@ -77,7 +77,7 @@ def test_a_late_attempt_writes_nothing_although_the_obstacle_is_gone(network, pr
     assert proxy.world.value("b") is None
 
 
-def test_an_attempt_that_arrives_before_the_seal_gives_the_call_its_result(network, proxy, kv):
+def test_an_attempt_that_arrives_before_the_empty_transaction_gives_the_call_its_result(network, proxy, kv):
     def overtaken(request):
         proxy.world.ask("DELETE", "/kv/b")
         proxy.deliver_first()
@@ -98,7 +98,7 @@ def test_an_attempt_that_arrives_before_the_seal_gives_the_call_its_result(netwo
         (lambda kv: kv.put("a", "1"), problem(507, "store_full"), StoreFull),
     ],
 )
-def test_a_seal_follows_only_an_unanswered_attempt(network, kv, call, response, refusal):
+def test_an_empty_transaction_follows_only_an_unanswered_attempt(network, kv, call, response, refusal):
     network.serve(A, NO_LEADER, response, LOST, response, LOST, SEALED)
     for requests_so_far in (2, 6):
         with pytest.raises(refusal):
@@ -119,7 +119,9 @@ def test_a_seal_follows_only_an_unanswered_attempt(network, kv, call, response, 
         (lambda kv: kv.delete_prefix("app/"), problem(507, "store_full"), OutcomeUnknown),
     ],
 )
-def test_no_seal_follows_a_remembered_refusal_or_a_write_of_several_steps(network, kv, call, response, error):
+def test_no_empty_transaction_follows_a_remembered_refusal_or_a_write_of_several_steps(
+    network, kv, call, response, error
+):
     network.serve(A, LOST, response, SEALED)
     with pytest.raises(error):
         network.result(call(kv))
@@ -131,13 +133,13 @@ def test_no_seal_follows_a_remembered_refusal_or_a_write_of_several_steps(networ
     [NO_LEADER, problem(401, "unauthorized"), problem(422, "idempotency_key_reused"), raw(200, b"<html>")],
     ids=["outage", "revoked token", "cloned process", "page of a proxy"],
 )
-def test_without_a_confirmed_seal_the_outcome_is_unknown(network, kv, response):
+def test_without_a_confirmed_empty_transaction_the_outcome_is_unknown(network, kv, response):
     network.serve(A, LOST, CONFLICT, always=response)
     with pytest.raises(OutcomeUnknown, match=r"A retry was refused: The key 'b' exists\.$"):
         network.result(kv.move("a", "b"), within_s=5.1)
 
 
-def test_a_seal_keeps_the_token_of_its_call():
+def test_an_empty_transaction_keeps_the_token_of_its_call():
     assert finalizing_request(write_request("POST", "/copy").with_token("former")).token == "former"
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import CheckFailed
-from minicloud.node.writes.preconditions import Precondition
+from minicloud.node.writes.preconditions import LeaderPrecondition
 from tests.sim.stage import ELECTION_S, ask, elect, world_of
 
 
@@ -19,7 +19,7 @@ def put(leader, key, unless=None):
     def run():
         return None if leader.node.store.get(unless) is None else CheckFailed(unless, None)
 
-    check = Precondition(run, read_keys=[unless], written_keys=[key]) if unless else None
+    check = LeaderPrecondition(run, read_keys=[unless], written_keys=[key]) if unless else None
     return ask(leader, lambda: leader.node.propose(Put(key, b""), 10.0, precondition=check))
 
 

@@ -19,7 +19,7 @@ from minicloud.kv.history.versions import UNATTRIBUTED
 from minicloud.kv.tokens import Token
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.errors import NodeError, NodeStopping, TokenGone
-from minicloud.node.writes.preconditions import Precondition
+from minicloud.node.writes.preconditions import LeaderPrecondition
 from minicloud.node.writes.revocations import ByToken, Revocations
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import RaftLog
@@ -181,12 +181,12 @@ def test_a_newer_command_stays_behind_one_that_waits():
     assert leader.node.store.get("k").value == b"second"
 
 
-def test_a_command_that_has_waited_needs_no_tick_and_still_gets_its_last_check(monkeypatch):
+def test_a_command_that_has_waited_needs_no_tick_and_still_gets_its_precondition(monkeypatch):
     leader = Leader()
     monkeypatch.setattr(leader.proposals, "fail_overdue", lambda: None)
     checked = []
     leader.submit(REMOVES_NOTHING)
-    leader.submit(WRITE, leader.by_token, precondition=Precondition(lambda: checked.append(True), ["k"], ["k"]))
+    leader.submit(WRITE, leader.by_token, precondition=LeaderPrecondition(lambda: checked.append(True), ["k"], ["k"]))
     leader.run()
     assert (checked, leader.node.store.get("k").value) == ([True], WRITE.value)
 
