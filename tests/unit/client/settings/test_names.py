@@ -260,7 +260,7 @@ def test_an_expiring_key_gets_a_hint_if_a_field_would_take_it() -> None:
 @pytest.mark.parametrize("module", ["names", "variables"])
 def test_the_fields_are_listed_only_once_for_many_expiring_keys(monkeypatch, module: str) -> None:
     listing = Mock(wraps=nested_fields)
-    monkeypatch.setattr(f"minicloud.client.settings.{module}.nested_fields", listing)
+    monkeypatch.setattr(f"minicloud.client.settings.binding.{module}.nested_fields", listing)
     model = type_of_model(Site)
     for number in range(3):
         assert expiring_hints(model, ["a/"], [f"a/sessions/{number}"]) == []
