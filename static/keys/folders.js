@@ -4,6 +4,7 @@ import { changeFailure, countKeys, deletePrefix, ErrorResponse, isOutcomeUnknown
 import { $, onClick, showMessage } from "../dom.js";
 import { shownFolder } from "../folder/view.js";
 import { clusterHasTokens, tokenName } from "../rights.js";
+import { followFolderSave, stopFollowing } from "../services/after-save.js";
 import { keyCount } from "../text.js";
 import { confirmDeleteFolder, enteredNote } from "./dialogs.js";
 import { risksOfDeleting } from "./folder-risks.js";
@@ -80,6 +81,7 @@ async function deleteFolder(prefix, mayUndo, since) {
   const summary = (deleted) => `Deleted ${keyCount(deleted)} under “${spelledOut(prefix)}”.`;
   if (prefix !== unfinished) forgetUndo();
   undoButton.hidden = true;
+  stopFollowing("folder-message");
   say("none", "Deleting…");
   let outcome;
   try {
@@ -94,6 +96,8 @@ async function deleteFolder(prefix, mayUndo, since) {
     const progress = outcome.deleted ? `${summary(outcome.deleted)} Then the delete stopped. ` : "";
     say("bad", progress + changeFailure(error, "“Changes” shows what was deleted."));
   }
+  const revision = outcome.revisions?.at(-1);
+  if (outcome.deleted > 0) followFolderSave("folder-message", { folder: prefix, prefix, keys: [], revision });
   undoable.push(...(outcome.revisions ?? []));
   deletedCount += outcome.deleted ?? 0;
   undoButton.hidden = !mayUndo || (undoable.length === 0 && unreported === null);
@@ -116,7 +120,9 @@ async function undoDelete() {
     return say("bad", `Nothing was undone. ${readFailure(error, "folder", undoDelete)}`);
   }
   if (revisions.length === 0) return say("none", "Nothing to undo: the history has no delete in this folder so far.");
-  if (!(await undoRevisions(revisions, sayUnlessEmpty, deletedCount))) return;
+  const written = await undoRevisions(revisions, sayUnlessEmpty, deletedCount);
+  if (!written) return;
+  followFolderSave("folder-message", written);
   if (document.activeElement === undoButton) $("folder-message")?.focus();
   forgetUndo();
   undoButton.hidden = true;

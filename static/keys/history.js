@@ -22,15 +22,16 @@ let versions = [];
 let chosen = null;
 const failure = failureMessage("value-message");
 
-/** `onBack()` leaves the history. `onWritten(key)` is called after a version was put back. */
+/** `onBack()` leaves the history. `onWritten(key, revision)` is called after a version was put back. */
 export function startHistory({ onBack, onWritten }) {
   onClick("history-back", onBack);
   onClick("download-version", () => download(key, chosen.bytes));
   onClick("put-back", async () => {
     const own = key;
     const say = (level, text) => own === key && !$("history").hidden && showAtValue(level, text);
-    if (!(await putBack(own, chosen.revision, say))) return;
-    onWritten(own);
+    const written = await putBack(own, chosen.revision, say);
+    if (!written) return;
+    onWritten(own, written.revision);
     if (own !== key || $("history").hidden) return;
     showChosen(null);
     focusInPanel($("history-back"));

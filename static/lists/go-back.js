@@ -6,6 +6,7 @@ import { quoted } from "../pairs/parts.js";
 import { count, keyCount } from "../text.js";
 
 /** @import { Change } from "../pairs/parts.js" */
+/** @import { Save } from "../services/remarks.js" */
 
 /**
  * The response to an undo, or to its dry run.
@@ -18,11 +19,11 @@ import { count, keyCount } from "../text.js";
  */
 
 /**
- * Shows a preview, and writes if the user agrees. Returns whether anything was written.
+ * Shows a preview, and writes if the user agrees. Returns false if nothing was written.
  * @param {string} prefix
  * @param {number} revision
  * @param {(level: string, text: string) => void} say Shows the outcome.
- * @returns {Promise<boolean>}
+ * @returns {Promise<Save | false>}
  */
 export function goBack(prefix, revision, say) {
   return undoAfterPreview(say, {

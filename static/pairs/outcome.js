@@ -79,7 +79,7 @@ export async function showSaved(done, revision, { warning = "", renamed, changed
   report(warning ? "warn" : "ok", sentences.join(" "));
   last = { revision, renamed, changed };
   undoButton.hidden = !isUndoable;
-  if (changed) followFolderSave(changed.folder, changed.keys, revision);
+  if (changed) followFolderSave("pair-outcome", { ...changed, revision });
 }
 
 /** @param {number} revision */
@@ -103,9 +103,9 @@ async function undoLast() {
   };
   isUndoing = true;
   try {
-    const undoneAt = await undoRevisions([revision], say);
-    if (!undoneAt) return;
-    if (changed) followFolderSave(changed.folder, changed.keys, undoneAt);
+    const written = await undoRevisions([revision], say);
+    if (!written) return;
+    if (changed) followFolderSave("pair-outcome", { ...changed, revision: written.revision });
   } finally {
     isUndoing = false;
   }

@@ -1,7 +1,8 @@
-// In the Keys view, shows what the services have made of the open key, and of the last save.
+// Shows what the services have made of the open key, and of the last save.
 
 import { onWrite } from "../api.js";
 import { $, onClick } from "../dom.js";
+import { reloadHistory } from "../keys/history.js";
 import { showAtValue } from "../keys/messages.js";
 import { focusInPanel, onPartShown } from "../keys/panel.js";
 import { readAgain } from "../keys/reading.js";
@@ -31,6 +32,14 @@ const PLACES = new Map([
   ["value-view", "ties"],
   ["no-value", "no-value-text"],
   ["editor", "editor-warning"],
+  ["history", "history-hint"],
+]);
+
+/** For each message that reports a write of several keys, the list for its remarks. */
+const LISTS = new Map([
+  ["pair-outcome", "folder-services"],
+  ["folder-message", "delete-services"],
+  ["recent-message", "recent-services"],
 ]);
 
 /** @type {Remark} */
@@ -63,7 +72,7 @@ export function startAfterSave() {
     if (needsFocus) focusInPanel($(part === "no-value" ? "no-value-action" : "edit"));
     needsFocus = false;
   });
-  // The message about the folder's save disappears with the next write.
+  // After another write, the remarks would seem to be about that one.
   onWrite(() => {
     folderSave = null;
     showForFolder();
@@ -90,16 +99,24 @@ export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUn
 }
 
 /**
- * Follows the save of a folder's table, a copy, a rename, or the undo of one of these. Call it
- * after the page has reported that write.
- * @param {string} folder
- * @param {string[]} keys
- * @param {number} revision
+ * Follows a write that may have several keys. Call it after the page has reported that write.
+ * @param {string} messageId The element with that report.
+ * @param {Save} save
  */
-export function followFolderSave(folder, keys, revision) {
-  folderSave = followed({ folder, keys, revision }, "pair-outcome");
+export function followFolderSave(messageId, save) {
+  folderSave = followed({ folder: "", ...save }, messageId);
   showForFolder();
   readOftenWhile(isWaiting);
+}
+
+/**
+ * Removes the remarks of a message that is being replaced.
+ * @param {string} messageId
+ */
+export function stopFollowing(messageId) {
+  if (folderSave?.message.id !== messageId) return;
+  folderSave = null;
+  showForFolder();
 }
 
 /**
@@ -132,9 +149,10 @@ function showOutcome(list, each) {
 }
 
 function showForFolder() {
-  const list = byId("folder-services");
-  if (folderSave === null) showRemarks(list, []);
-  else showOutcome(list, folderSave);
+  for (const [messageId, listId] of LISTS) {
+    if (folderSave?.message.id === messageId) showOutcome(byId(listId), folderSave);
+    else showRemarks(byId(listId), []);
+  }
 }
 
 function showForKey() {
@@ -174,11 +192,14 @@ async function undoKeySave() {
   const say = (level, text) => {
     if (isOpen() && text !== "") showAtValue(level, text);
   };
-  const revision = await undoRevisions([keySave.save.revision], say);
-  if (!revision) return;
+  const written = await undoRevisions([keySave.save.revision], say);
+  if (!written) return;
   refreshFor(key);
   if (!isOpen()) return;
-  followKeySave({ key, revision }, { mayUndo: false, mayDelete: true });
+  followKeySave({ key, revision: written.revision }, { mayUndo: false, mayDelete: true });
   needsFocus = isCurrentVisible();
   readAgain();
+  if (part !== "history") return;
+  focusInPanel($("history-back"));
+  reloadHistory();
 }

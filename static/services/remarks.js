@@ -22,6 +22,7 @@ import { labelOf, reasonOf, shortened } from "./wording.js";
 /**
  * @typedef {object} Save
  * @property {string[]} keys The keys that were written or deleted.
+ * @property {string} [prefix] Set if `keys` is incomplete. Any key with this prefix may have changed.
  * @property {number} revision
  * @property {string} [folder] Set unless one key was saved in its own panel. Remarks then name the
  *   keys, without this prefix.
@@ -66,11 +67,12 @@ export function marksOf(services, { key, revision = 0 }) {
 /**
  * Returns what the services that read the saved keys have made of them so far.
  * @param {Item[]} items The records of all services.
- * @param {Save} save
+ * @param {Save} written
  * @returns {Remark[]}
  */
-export function remarksOn(items, save) {
-  const services = servicesIn(items, save.revision);
+export function remarksOn(items, written) {
+  const services = servicesIn(items, written.revision);
+  const save = { ...written, keys: keysOf(written, services) };
   /** @param {string} key */
   const isIgnoredByAll = (key) =>
     services.every((service) => !reads(service, key) || ignores(recordsSince(service, save.revision), key));
@@ -96,6 +98,19 @@ export function remarksOn(items, save) {
     }
     return remarks;
   });
+}
+
+/**
+ * Returns the keys of a save. If some are unknown, the prefixes and the refused keys that the
+ * services name under its prefix stand for them.
+ * @param {Save} save
+ * @param {Service[]} services
+ */
+function keysOf({ keys, prefix }, services) {
+  if (prefix === undefined) return keys;
+  const records = services.flatMap(({ instances }) => instances.flatMap(({ record }) => record ?? []));
+  const named = records.flatMap((record) => [...record.prefixes, ...record.refused_keys]);
+  return [...new Set([...keys, prefix, ...named.filter((name) => name.startsWith(prefix))])];
 }
 
 /**

@@ -1,4 +1,4 @@
-"""What the Keys view says about the services that read a key: after a save, and when it is opened later."""
+"""What the page says about the services that read a key: after a save, and when it is opened later."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.dashboard.support.folder_page import FolderPage
 from tests.dashboard.support.injections import MARKER, TEXTS
 from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.support.pairs_page import apply, begin, open_keys, preview, values_in
-from tests.dashboard.support.real_node import TOKEN, send, stored
+from tests.dashboard.support.real_node import TOKEN, send, stored, until_diff
 from tests.dashboard.support.services_page import FAILED, publish, publish_on_fakes, record
 from tests.support.cluster import Node
 
@@ -49,6 +49,17 @@ COUNT_PAUSES = """{
 }"""
 """Records the pauses between the reads of the services, and skips them."""
 IDLE_PAUSE_MS = 4000
+
+CUT_PREVIEWS = """{
+    const {fetch} = window;
+    window.fetch = async (path, options) => {
+        const response = await fetch(path, options);
+        if (!path.includes("dry_run")) return response;
+        const plan = await response.json();
+        return Response.json({...plan, changes: plan.changes.slice(0, 1)});
+    };
+}"""
+"""Leaves one change in each dry run. A node cuts that list only after thousands of keys."""
 
 
 @dataclass
@@ -177,6 +188,93 @@ async def test_a_copy_and_a_rename_say_what_the_service_made_of_them(node: Node,
         await preview(keys, "staging/size")
         await keys.page.click("pair-write")
         await keys.page.until_text("folder-services", "shop has refused “shop/pool”")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_version_that_is_put_back_is_refused_and_undone_by_keyboard(node: Node, browser: Browser) -> None:
+    for value in (b"many", b"9"):
+        send(node, "PUT", "/kv/shop/pool", value)
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        keys = await open_pool(browser, node)
+        page = keys.page
+        await page.click("to-history")
+        await until_diff(page, "version-diff", "many", "9")
+        await page.click_on("document.getElementById('versions').children[1]")
+        await until_diff(page, "version-diff", "8", "many")
+        await page.click("put-back")
+        await keys.answer("yes")
+        await until_remarks(page, ["bad", "shop has refused this: expected int"])
+        assert await level_of(page, "value-message") == "none", "“Put back” is not green"
+
+        await page.until("document.querySelector('#versions :checked')?.value === '0'")
+        for _ in range(2):
+            await page.press("Tab")
+        assert await page.focused() == "key-undo"
+        await page.press("Enter")
+        await keys.answer("yes")
+        await until_remarks(page, IS_CURRENT)
+        assert stored(node, "shop/pool")["value"] == "9"
+        assert await page.focused() == "history-back"
+
+
+@pytest_twisted.ensureDeferred
+async def test_deleting_a_folder_says_what_the_service_made_of_it(node: Node, browser: Browser) -> None:
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        keys = await open_keys(browser, node)
+        page = keys.page
+        await FolderPage(keys).follow_link("shop/")
+        await page.click("delete-folder")
+        await keys.answer("yes")
+        await page.until_text("delete-services", "shop has refused “pool”")
+        assert await level_of(page, "folder-message") == "none", "“Deleted” is not green"
+
+        await page.click("undo-folder")
+        await keys.answer("yes")
+        await until_remarks(page, IS_CURRENT, element="delete-services")
+        assert await level_of(page, "folder-message") == "ok"
+
+
+@pytest.mark.parametrize("button", ["undo", "go-back"])
+@pytest_twisted.ensureDeferred
+async def test_changes_says_what_the_service_made_of_an_undo(node: Node, browser: Browser, button: str) -> None:
+    broken = send(node, "PUT", "/kv/shop/pool", b"many")["revision"]
+    mended = send(node, "PUT", "/kv/shop/pool", b"9")["revision"]
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        keys = await open_keys(browser, node)
+        page = keys.page
+        await FolderPage(keys).follow_link("shop/")
+        await page.click("folder-changes")
+        await page.until_text("recent-hint", "As of")
+        await page.click(f"undo-{mended}" if button == "undo" else f"go-back-{broken}")
+        await keys.answer("yes")
+        await until_remarks(page, ["bad", "shop has refused “shop/pool”: expected int"], element="recent-services")
+        assert await level_of(page, "recent-message") == "none", "the outcome is not green"
+
+        newest = f"undo-{stored(node, 'shop/pool')['revision']}"
+        await page.until(f"document.getElementById('{newest}') !== null")
+        await page.click(newest)
+        await page.until("document.getElementById('question').open")
+        assert await page.text("recent-services") == "", "the remarks disappear with their message"
+        await keys.answer("yes")
+        await until_remarks(page, IS_CURRENT, element="recent-services")
+        assert await level_of(page, "recent-message") == "ok"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_large_undo_reports_a_service_beyond_its_preview(node: Node, browser: Browser) -> None:
+    apply(node, "staging/", {"blog/title": "News", "shop/pool": "8"})
+    revision = stored(node, "staging/shop/pool")["revision"]
+    publish(node, "shop", "a", record(prefixes=("staging/shop/",), revision=1, newest_revision=1, checked_revision=1))
+    keys = await open_keys(browser, node)
+    page = keys.page
+    await page.evaluate(CUT_PREVIEWS)
+    await page.click("to-recent")
+    await page.until_text("recent-hint", "As of")
+    await page.click(f"undo-{revision}")
+    await page.until_text("question-changes", "staging/blog/title")
+    assert "pool" not in await page.text("question-changes")
+    await keys.answer("yes")
+    await until_remarks(page, WAITS, element="recent-services")
 
 
 @pytest_twisted.ensureDeferred
@@ -321,6 +419,18 @@ async def test_the_remarks_say_only_what_the_records_prove(browser: Browser, nod
         assert await page.evaluate(f"marks({json.dumps(items)}, {json.dumps(key)})") == marks
         expiring = await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save | {'expires': True})})")
         assert "up to date" not in " ".join(expiring)
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_a_deleted_folder_concerns_the_services_above_and_below_it(browser: Browser, nodes: FakeNodes) -> None:
+    page = await browser.open(nodes.url())
+    await page.evaluate(REMARKS)
+    prefixes = {"above": "eu/", "below": "eu/prod/shop/", "beside": "eu/production/"}
+    items = [item(service, "a", prefixes=(prefix,)) for service, prefix in prefixes.items()]
+    save = {"keys": [], "folder": "eu/prod/", "prefix": "eu/prod/", "revision": SAVED_AT}
+    remarks = await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save)})")
+    assert remarks == ["ok: above is up to date (1 of 1).", "ok: below is up to date (1 of 1)."]
 
 
 @pytest.mark.always
