@@ -238,14 +238,14 @@ async def test_deleting_a_folder_says_what_the_service_made_of_it(node: Node, br
 @pytest_twisted.ensureDeferred
 async def test_changes_says_what_the_service_made_of_an_undo(node: Node, browser: Browser, button: str) -> None:
     broken = send(node, "PUT", "/kv/shop/pool", b"many")["revision"]
-    mended = send(node, "PUT", "/kv/shop/pool", b"9")["revision"]
+    repaired = send(node, "PUT", "/kv/shop/pool", b"9")["revision"]
     with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
         keys = await open_keys(browser, node)
         page = keys.page
         await FolderPage(keys).follow_link("shop/")
         await page.click("folder-changes")
         await page.until_text("recent-hint", "As of")
-        await page.click(f"undo-{mended}" if button == "undo" else f"go-back-{broken}")
+        await page.click(f"undo-{repaired}" if button == "undo" else f"go-back-{broken}")
         await keys.answer("yes")
         await until_remarks(page, ["bad", "shop has refused “shop/pool”: expected int"], element="recent-services")
         assert await level_of(page, "recent-message") == "none", "the outcome is not green"

@@ -250,7 +250,7 @@ class _LiveSettings(ABC, Generic[T]):
 
 
 def _may_lack_change(follower: Follower) -> bool:
-    # The second reason is no part of ``Follower.is_stale``, because no other node would cure it.
+    # The second reason is no part of ``Follower.is_stale``, because no other node would help.
     return follower.is_stale or follower.last_good.status.may_lack_valid_change
 
 
