@@ -48,6 +48,7 @@ SAME_FORMAT_RELEASES = (
     "0.16",
     "0.17",
     "0.18",
+    "0.19",
 )
 """The releases with our log format, between which a cluster can downgrade at any time. They are
 listed because a node's status has its version, but not its format.

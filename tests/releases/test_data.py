@@ -46,6 +46,7 @@ RULES = {
     "0.15": RECORDED_RULES,
     "0.16": RECORDED_RULES,
     "0.17": RECORDED_RULES,
+    "0.18": RECORDED_RULES,
 }
 """How many versions each prefix keeps, in the recordings that have a full backup."""
 

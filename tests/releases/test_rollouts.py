@@ -17,7 +17,7 @@ from tests.support.services import service_in
 from tests.unit.cli.rollout.simulated_service import simulated_world
 
 each_release = pytest.mark.parametrize(
-    "release", ["0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13", "0.14", "0.15", "0.16", "0.17"]
+    "release", ["0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13", "0.14", "0.15", "0.16", "0.17", "0.18"]
 )
 
 
@@ -57,6 +57,8 @@ def test_the_cache_opens_whole(release):
         ("0.16", '{"state":"'),
         ("0.17", ""),
         ("0.17", '{"state":"'),
+        ("0.18", ""),
+        ("0.18", '{"state":"'),
     ],
     ids=[
         "0.7",
@@ -80,6 +82,8 @@ def test_the_cache_opens_whole(release):
         "0.16 record",
         "0.17 report",
         "0.17 record",
+        "0.18 report",
+        "0.18 record",
     ],
 )
 def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, values):
@@ -105,6 +109,7 @@ def test_only_a_key_that_says_down_halts_a_rollout(release, beginning, state, va
         ("0.15", ["failed", "down"]),
         ("0.16", ["failed", "down"]),
         ("0.17", ["down", "failed"]),
+        ("0.18", ["down", "failed"]),
     ],
 )
 def test_the_records_are_read_whole(release, states):
