@@ -19,7 +19,7 @@ from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.fs.files import Files
 from minicloud.storage.identity import Identity, is_recovered_from, read_identity
-from minicloud.storage.records import read_record, write_record
+from minicloud.storage.record_files import read_record, write_record
 
 REBUILD_TIMEOUT_S = 15.0
 """How long a node with a damaged data folder tries to join. This leaves the other nodes time to

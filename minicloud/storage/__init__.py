@@ -12,7 +12,7 @@ The data folder::
     extent.record            names the newest data, so that a starting node notices if that data is gone
     log/<number>.log         segments of the log; those in use have consecutive numbers
     snapshots/<index>-<term>.snapshot
-    <name>.record            small facts to remember, see :mod:`minicloud.storage.records`
+    <name>.record            small facts to remember, see :mod:`minicloud.storage.record_files`
     *.tmp                    unfinished; removed at the next start
 
 Four rules make a crash harmless at any moment:

@@ -30,7 +30,7 @@ from minicloud.storage.errors import Damaged
 from minicloud.storage.fs.files import Files
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE, Identity
-from minicloud.storage.records import read_record
+from minicloud.storage.record_files import read_record
 from minicloud.storage.snapshots import SNAPSHOT_FOLDER
 from minicloud.storage.wal.log_reader import LogContent
 from minicloud.storage.wal.segment import segment_path

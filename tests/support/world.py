@@ -10,7 +10,7 @@ from minicloud.kv.commands import DeletePrefix, Expire, Leave, PutMany, RevokeLe
 from minicloud.node.instruments import Operations
 from minicloud.raft.messages import AppendEntries
 from minicloud.storage.storage import SEGMENT_BYTES
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.sim.stage import ELECTION_S, Traffic, elect, isolate, leader_of, others, settle, world_of
 from tests.support.documented import check_documented
 from tests.support.memory_http import HEAD_END, Connection, MemoryNetwork, parse_response

@@ -7,7 +7,7 @@ from types import ModuleType
 
 from attrs import frozen
 
-from minicloud.web.settings import MAX_FORWARDS
+from minicloud.web.route_config import MAX_FORWARDS
 
 resource: ModuleType | None
 try:

@@ -19,8 +19,8 @@ from minicloud.kv.tokens import MAX_TOKENS, Token
 from minicloud.node.node import Node
 from minicloud.web.problems import Unconfirmed
 from minicloud.web.request import KvRequest
+from minicloud.web.route_config import WebSettings
 from minicloud.web.routing import Access
-from minicloud.web.settings import WebSettings
 
 MEMBER_PROOF = b"minicloud-member-proof"
 """Name of the header that proves that a member forwarded the request. Its value is

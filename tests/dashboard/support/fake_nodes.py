@@ -15,7 +15,7 @@ from minicloud.kv.commands import Delete
 from minicloud.kv.records import Change, ChangeKind
 from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.support import servers
 from tests.support.ports import KEPT, own_ports
 from tests.support.stand_in import StandInCluster

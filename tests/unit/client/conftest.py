@@ -1,6 +1,6 @@
 import pytest
 
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.support.scripted_servers import Network
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster

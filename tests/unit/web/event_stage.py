@@ -6,7 +6,7 @@ from attrs import define, field
 from twisted.internet.task import Clock
 
 from minicloud.web.events.rates import Rates
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.support.memory_http import Connection, MemoryNetwork, dechunk
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster

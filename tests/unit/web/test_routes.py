@@ -10,8 +10,8 @@ from werkzeug.routing import MapAdapter
 from minicloud.http.problems import Problem
 from minicloud.web.app import Site
 from minicloud.web.middleware.access import AccessControl
+from minicloud.web.route_config import WebSettings
 from minicloud.web.routing import Access, RouteTable
-from minicloud.web.settings import WebSettings
 from tests.support.documented import description
 
 

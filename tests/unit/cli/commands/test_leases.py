@@ -5,7 +5,7 @@ import json
 import pytest
 
 from minicloud.kv.commands import GrantLease
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 

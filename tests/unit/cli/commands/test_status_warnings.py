@@ -6,7 +6,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.metrics.gauges import NodeGauges, TroubleGauges
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.sim.stage import leader_of
 from tests.support.scripted_servers import document, member, members
 from tests.support.servers import make_server

@@ -7,7 +7,7 @@ from twisted.internet.defer import succeed
 
 from minicloud.client import Conflict, NotFound, Unauthorized
 from minicloud.node.errors import ProposalUnresolved
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.support.scripted_servers import Network
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster

@@ -3,7 +3,7 @@
 import pytest
 
 from minicloud.client import Conflict, ErrorResponse, ImportResult, LeftOutKey, NotFound, NotKept
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.sim.stage import leader_of
 from tests.support.scripted_servers import Network, document, problem
 from tests.support.servers import make_server

@@ -12,7 +12,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred
 
 from minicloud.raft.configuration import Member
-from minicloud.web.settings import WebSettings
+from minicloud.web.route_config import WebSettings
 from tests.support.memory_http import encode_request
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster

@@ -3,7 +3,7 @@
 import pytest
 
 from minicloud.kv.commands import Delete, Edit, Put, Rewrite
-from minicloud.kv.history import copies, plans
+from minicloud.kv.history import copy_plans, plans
 from minicloud.kv.store import Store
 from minicloud.node.node import Node
 from tests.unit.web.undoing import counts, state, undo
@@ -150,7 +150,7 @@ def test_the_source_is_read_at_one_revision_although_the_search_pauses():
     store = Store()
     for number in range(1000):
         store.apply(number + 1, Put(f"a/{number:03}", b"old"))
-    search = copies.plan_copy(store, copies.Copy("a/", "b/", None, is_move=False))
+    search = copy_plans.plan_copy(store, copy_plans.Copy("a/", "b/", None, is_move=False))
     next(search)
     store.apply(1001, Put("a/999", b"new"))
     store.apply(1002, Delete("a/998"))

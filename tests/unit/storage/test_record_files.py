@@ -8,7 +8,7 @@ from msgspec import Struct
 from minicloud.storage.errors import Damaged, UnsupportedFormat
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity
-from minicloud.storage.records import read_record, record_paths, write_record
+from minicloud.storage.record_files import read_record, record_paths, write_record
 from tests.support.memory_files import MemoryFiles
 
 
