@@ -3,7 +3,7 @@
 A *finding* is one result of checking a cluster's health, such as "Disk full". It is represented by
 a :class:`Verdict`.
 
-Every title is listed beside its code under "Troubleshooting" in docs/operations.md, so that a
+Every title is listed beside its code under "Verdicts" in docs/operations.md, so that a
 reader of ``status`` can look it up.
 """
 
@@ -58,7 +58,7 @@ GUIDES = {
     "overloaded": "docs/operations.md#when-the-cluster-is-slow",
     "slow_writes": "docs/operations.md#when-the-cluster-is-slow",
     "token_expires": "docs/security.md#replace-a-token",
-    "unknown": "docs/operations.md#verdicts",
+    "unknown": "docs/operations.md#when-a-member-sends-no-status",
     "healthy": "",
 }
 """Maps the code of each finding to the section of the guides that explains it. The order matters:

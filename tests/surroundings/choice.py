@@ -36,7 +36,6 @@ EXEMPT = (
     Exempt("def test_counter(minicloud)", "The fixture starts a node of its own."),
     Exempt('ca_file="ca.pem"', "It is about a server, a CA and a token of its own."),
     Exempt("cloudctl remove node4", "It ends the steps that add a node, which use twistd."),
-    Exempt("kill -9 $(lsof", "It kills a node, and so makes its own surroundings."),
     Exempt("from website import", "It is a part of a web service. test_python_programs.py runs it."),
     Exempt("sh update-nginx.sh", "It needs a machine with nginx. The example before it has the same watch."),
     Exempt("shop-client", "It needs several terminals. test_rollouts.py runs it in all surroundings."),

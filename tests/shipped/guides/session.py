@@ -5,7 +5,6 @@ All guides share one session, and so one cluster. The mark after the language of
 =================  ==========================================================================
 ``stop=node1``     first stop node1 with Ctrl+C (``all``: the three nodes)
 ``start=node1``    first start node1 again
-``leader=node1``   first make node1 the leader
 ``dev``            ``cloudctl dev`` runs instead of the three nodes. Such examples in a row share it
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``admin``          the same, and the reader has that token in ``AUTH_TOKEN``
@@ -102,13 +101,8 @@ FOREGROUND = re.compile(r"^(?:\w+=\S+ )*twistd -n minicloud --config (?P<config>
 
 SHIPPED = ("node1", "node2", "node3")
 TOKEN = "my-secret-token"
-WINDOWS_ONLY = """\
-function Get-NetTCPConnection($State, $LocalPort) {
-  $LocalPort | ForEach-Object { [pscustomobject]@{ OwningProcess = lsof -t -s tcp:listen -i "tcp:$_" } }
-}
-Set-Alias curl.exe curl
-"""
-"""Defines for PowerShell on Linux the commands in the guides that only Windows has."""
+WINDOWS_ONLY = "Set-Alias curl.exe curl\n"
+"""Defines for PowerShell on Linux the command in the guides that only Windows has."""
 
 EXIT_ON_FAILURE = "\nif (-not $? -or $LASTEXITCODE) { exit 1 }\n"
 """Ends a script for PowerShell, which would otherwise exit with 0 even if its last command has failed."""
@@ -127,7 +121,7 @@ class Session:
         self._unread: str | None = None
         """Output of the endless command that no example has shown yet. None if no such command runs."""
         self._needs_restart = False
-        """Whether nodes have a token, or may be about to stop."""
+        """Whether nodes have a token."""
         self._runs_dev = False
 
     def prepare(self) -> None:
@@ -167,10 +161,7 @@ class Session:
             return self._run(_confirmed(example))
         if block.mark in ("token", "admin"):
             return self._run_with_token(example)
-        if block.mark == "leader=node1":
-            self.prepare()
-        else:
-            self._stop_or_start(block.mark)
+        self._stop_or_start(block.mark)
         lines = block.text.splitlines()
         if all(FOREGROUND.match(line) for line in lines):
             return self._start(lines)
@@ -189,7 +180,6 @@ class Session:
         return example.block.text
 
     def _run(self, example: Example) -> str:
-        self._needs_restart |= example.block.text.startswith("kill ")
         commands = self._script(example)
         output = self._terminal.paste(commands)
         assert example.output or self._terminal.status == 0, f"{example.place}: {commands}\n{output}"

@@ -188,7 +188,7 @@ def replace_tokens(operator: ProductionOperator) -> None:
 
 
 def change_ca(operator: ProductionOperator) -> None:
-    """Follow "Change the CA" in ``docs/operations.md``."""
+    """Follow "Change the CA" in ``docs/maintenance.md``."""
     operator.run("cloudctl init new " + " ".join(f"--node {name}={host}" for name, host in FIRST_MACHINES.items()))
     trusted = "10.0.0.?/ca.pem *-client/ca.pem prod/client/ca.pem"
     with operator.until_reloaded(FIRST_HOSTS, "ca.pem"):

@@ -296,7 +296,7 @@ def titles_and_codes() -> set[tuple[str, str]]:
 
 def test_the_runbook_leads_from_the_title_of_each_verdict_to_its_section() -> None:
     runbook = (TOP / "docs" / "operations.md").read_text(encoding="utf-8")
-    table = runbook.partition("\n## Troubleshooting\n")[2].partition("\n## ")[0]
+    table = runbook.partition("\n## Verdicts\n")[2].partition("\n## ")[0]
     rows = [line[2:-2].split(" | ") for line in table.splitlines() if line.count(" | ") == 2]
     assert {code for _title, code in titles_and_codes()} == set(GUIDES)
     for title, code in titles_and_codes():
