@@ -101,8 +101,13 @@ FOREGROUND = re.compile(r"^(?:\w+=\S+ )*twistd -n minicloud --config (?P<config>
 
 SHIPPED = ("node1", "node2", "node3")
 TOKEN = "my-secret-token"
-WINDOWS_ONLY = "Set-Alias curl.exe curl\n"
-"""Defines for PowerShell on Linux the command in the guides that only Windows has."""
+WINDOWS_ONLY = """\
+function Get-NetTCPConnection($State, $LocalPort) {
+  $LocalPort | ForEach-Object { [pscustomobject]@{ OwningProcess = lsof -t -s tcp:listen -i "tcp:$_" } }
+}
+Set-Alias curl.exe curl
+"""
+"""Defines for PowerShell on Linux the commands in the guides that only Windows has."""
 
 EXIT_ON_FAILURE = "\nif (-not $? -or $LASTEXITCODE) { exit 1 }\n"
 """Ends a script for PowerShell, which would otherwise exit with 0 even if its last command has failed."""
