@@ -20,6 +20,7 @@ from tests.sim.invariants.monotonic import Monotonic
 from tests.sim.invariants.one_vote import OneVote
 from tests.sim.invariants.order import Order
 from tests.sim.invariants.promises import Promises
+from tests.sim.invariants.promotions import Promotions
 from tests.sim.invariants.results import Results
 from tests.sim.invariants.saved_first import SavedFirst
 from tests.sim.invariants.state_machine_safety import StateMachineSafety
@@ -58,6 +59,7 @@ class Invariants:
             Configurations(),
             ConfigurationSafety(),
             FirstCommit(),
+            Promotions(),
             CommitRule(world),
             MatchIndex(world),
             self._promises,

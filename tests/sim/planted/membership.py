@@ -61,6 +61,16 @@ def learners_commit(patcher: Patcher) -> None:
     patcher.set(replication, "commit", commit)
 
 
+@bug("A learner becomes a voter as soon as it responds.")
+def learner_promoted_at_once(patcher: Patcher) -> None:
+    patcher.set(membership, "_is_still_caught_up", lambda raft, progress: True)
+
+
+@bug("A learner that once caught up becomes a voter, however far it has fallen behind since.")
+def learner_stays_caught_up(patcher: Patcher) -> None:
+    patcher.set(membership, "_is_still_caught_up", lambda raft, progress: progress.caught_up)
+
+
 @bug("A leader counts its own log although it is no longer a voter.")
 def removed_leader_counts_itself(patcher: Patcher) -> None:
     def commit(raft):

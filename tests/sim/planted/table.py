@@ -27,7 +27,7 @@ from tests.sim.planted import (
     watches,
 )
 from tests.sim.planted.patcher import PlantedBug
-from tests.sim.scenarios import calling, expiring, reading, verifying
+from tests.sim.scenarios import calling, expiring, promoting, reading, verifying
 
 BUGS: dict[str, PlantedBug] = {}
 """By name, in the order of the modules."""
@@ -108,6 +108,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "truncation_keeps_the_configuration": (75, "configuration safety"),
     "old_configuration_returns": (4, "one vote at a time"),
     "learners_commit": (13, "commit rule"),
+    "learner_promoted_at_once": (11, "only a learner that is caught up gets a vote"),
     "removed_leader_counts_itself": (1, "commit rule"),
     "wiped_node_votes": (11, "liveness"),
     "clone_is_accepted": (10, "a member has one process"),
@@ -294,6 +295,7 @@ RARE: dict[str, Callable[[], None]] = {
     "removed_leader_confirms_a_read": reading.read_beside_a_leader_that_removes_itself,
     "follower_reads_before_the_first_commit": reading.read_before_the_no_op,
     "read_joins_an_earlier_request": reading.read_behind_a_request_under_way,
+    "learner_stays_caught_up": promoting.promote_a_learner_that_has_fallen_behind,
     "one_node_skips_a_write": verifying.write_and_wait_for_a_verification,
     "watch_reconnects_at_once": calling.mirror_while_all_ports_are_closed,
     "client_stays_with_a_silent_server": calling.read_while_a_node_hangs,

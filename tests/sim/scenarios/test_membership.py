@@ -14,6 +14,7 @@ from minicloud.node.status import failure_tolerance
 from minicloud.raft.entries import EntryKind
 from minicloud.raft.messages import AppendEntries, AppendReply, TimeoutNow, VoteReply
 from tests.sim.process import Process
+from tests.sim.scenarios.promoting import promote_a_learner_that_has_fallen_behind
 from tests.sim.stage import (
     ELECTION_S,
     NodeResponse,
@@ -333,6 +334,11 @@ def test_a_learner_is_promoted_only_when_it_has_caught_up():
     write_on(world, 1.0)
     assert leader.raft.configuration.is_voter("n4")
     check(world)
+
+
+@pytest.mark.quick
+def test_a_permanent_learner_that_has_fallen_behind_is_promoted_only_after_its_snapshot():
+    promote_a_learner_that_has_fallen_behind()
 
 
 def test_a_repeated_join_of_a_node_with_new_data_does_not_remove_it_again():
