@@ -1,61 +1,33 @@
-// Finds the sections of the manual that match a query, and the passage to show of each. Pure functions.
+// Finds a query in the text of a search result, to choose the passage to show and the words to mark. Pure functions.
+
+import { stemOf, WORD } from "./docs-words.js";
+
+/** @import { Query } from "./docs-query.js" */
 
 /**
- * An entry of the index. minicloud/web/pages/search_index.py describes its fields.
- * @typedef {{url: string, page: string, heading: string, text: string}} Section
+ * @typedef {object} Match
+ * @property {number} start
+ * @property {number} end
+ * @property {string} stem The stem of the query's word, or else the whole phrase.
  */
 
-/** What a match is worth. Each word of the query counts, and so does the query as a whole. */
-const POINTS = { wholeHeading: 30, heading: 10, page: 4, text: 1 };
-/** Further matches in a text add nothing, or else the longest sections would always win. */
-const MOST_COUNTED = 5;
 /** The passage fills about two lines, and begins a few words before the match. */
 const PASSAGE_LENGTH = 150;
 const LEAD_IN_LENGTH = 40;
 
-/** @param {string} query */
-export function wordsOf(query) {
-  return query.split(/\s+/).filter((word) => word !== "");
-}
-
 /**
- * Returns the sections that have all the words, best first. Equally good ones keep the manual's order.
- * @param {Section[]} sections
- * @param {string[]} words
- */
-export function matches(sections, words) {
-  const patterns = words.map((word) => patternOf([word]));
-  const phrase = words.join(" ");
-  const counted = words.length > 1 ? [...patterns, patternOf([phrase])] : patterns;
-  return sections
-    .filter((section) => patterns.every((pattern) => pointsOf(section, pattern) > 0))
-    .map((section) => {
-      const bonus = section.heading.toLowerCase() === phrase.toLowerCase() ? POINTS.wholeHeading : 0;
-      return { section, points: counted.reduce((sum, pattern) => sum + pointsOf(section, pattern), bonus) };
-    })
-    .sort((one, other) => other.points - one.points)
-    .map(({ section }) => section);
-}
-
-/**
- * @param {Section} section
- * @param {RegExp} pattern
- */
-function pointsOf({ page, heading, text }, pattern) {
-  const inHeading = heading.match(pattern) ? POINTS.heading : 0;
-  const inPage = page.match(pattern) ? POINTS.page : 0;
-  const inText = Math.min(text.match(pattern)?.length ?? 0, MOST_COUNTED) * POINTS.text;
-  return inHeading + inPage + inText;
-}
-
-/**
- * Returns the part of a text around the whole query, or else around the first of its words.
+ * Returns the first part of a text that has the most different words of the query.
  * @param {string} text
- * @param {string[]} words
+ * @param {Query} query
  */
-export function passageOf(text, words) {
-  const ofPhrase = text.search(patternOf([words.join(" ")]));
-  const found = ofPhrase >= 0 ? ofPhrase : text.search(patternOf(words));
+export function passageOf(text, query) {
+  const matches = matchesIn(text, query);
+  const varieties = matches.map((first) => {
+    const limit = first.start + PASSAGE_LENGTH - LEAD_IN_LENGTH;
+    const shown = matches.filter(({ start }) => start >= first.start && start < limit);
+    return new Set(shown.map(({ stem }) => stem)).size;
+  });
+  const found = matches[varieties.indexOf(Math.max(...varieties))]?.start ?? 0;
   const start = found > LEAD_IN_LENGTH ? text.lastIndexOf(" ", found - LEAD_IN_LENGTH) + 1 : 0;
   const end = text.indexOf(" ", start + PASSAGE_LENGTH);
   const passage = end < 0 ? text.slice(start) : `${text.slice(start, end)} …`;
@@ -65,21 +37,28 @@ export function passageOf(text, words) {
 /**
  * Cuts a text into parts. Every second part is a match.
  * @param {string} text
- * @param {string[]} words
+ * @param {Query} query
  */
-export function splitAtMatches(text, words) {
-  return text.split(patternOf(words));
+export function splitAtMatches(text, query) {
+  const cuts = [0, ...matchesIn(text, query).flatMap(({ start, end }) => [start, end])];
+  return cuts.map((cut, index) => text.slice(cut, cuts[index + 1]));
 }
 
 /**
- * Matches any of the texts, in either case, at the start of a word: "lock" finds "locks" and
- * "max_lock", but not "clock".
- * @param {string[]} texts
+ * Returns where a text has the whole query. If it has it nowhere, returns where it has the query's words.
+ * @param {string} text
+ * @param {Query} query
+ * @returns {Match[]}
  */
-function patternOf(texts) {
-  const choices = texts.map((text) => {
-    const literal = text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
-    return /^[a-z0-9]/i.test(text) ? `(?<![a-z0-9])${literal}` : literal;
+function matchesIn(text, { terms, phrase, whole, begun, isCode }) {
+  for (const pattern of isCode ? [whole, begun] : [whole]) {
+    const found = [...text.matchAll(new RegExp(pattern, "gi"))];
+    if (found.length === 0) continue;
+    return found.map(({ 0: part, index }) => ({ start: index, end: index + part.length, stem: phrase }));
+  }
+  return [...text.matchAll(WORD)].flatMap(({ 0: word, index }) => {
+    const stem = stemOf(word.toLowerCase());
+    const term = terms.find((each) => each.stem === stem || each.completions.has(stem));
+    return term ? { start: index, end: index + word.length, stem: term.stem } : [];
   });
-  return new RegExp(`(${choices.join("|")})`, "gi");
 }

@@ -1,9 +1,12 @@
 // The search box of the pages under /docs. It fetches the index at the first keystroke, and searches in the browser.
 
-import { matches, passageOf, splitAtMatches, wordsOf } from "./docs-matches.js";
+import { passageOf, splitAtMatches } from "./docs-matches.js";
+import { parseQuery } from "./docs-query.js";
+import { buildIndex, rank } from "./docs-ranking.js";
 import { element, setText } from "./dom.js";
 
-/** @import { Section } from "./docs-matches.js" */
+/** @import { Query } from "./docs-query.js" */
+/** @import { Index, Section } from "./docs-ranking.js" */
 
 /** Relative to this script, because a proxy may serve the node under a path. */
 const INDEX_URL = new URL("../docs/search.json", import.meta.url);
@@ -17,8 +20,8 @@ const panel = /** @type {HTMLElement} */ (box.querySelector(".search-panel"));
 const status = /** @type {HTMLElement} */ (box.querySelector(".search-status"));
 const list = /** @type {HTMLElement} */ (box.querySelector(".search-results"));
 
-/** @type {Section[] | null} */
-let sections = null;
+/** @type {Index | null} */
+let index = null;
 let isLoading = false;
 
 field.addEventListener("input", () => {
@@ -53,11 +56,11 @@ function close() {
 }
 
 function search() {
-  const words = wordsOf(field.value);
-  if (words.length === 0) return show("", []);
-  if (sections === null) return void loadIndex();
-  const found = matches(sections, words);
-  const results = found.slice(0, MOST_RESULTS).map((section) => resultOf(section, words));
+  if (field.value.trim() === "") return show("", []);
+  if (index === null) return void loadIndex();
+  const query = parseQuery(field.value, index.stems);
+  const found = rank(index, query);
+  const results = found.slice(0, MOST_RESULTS).map((section) => resultOf(section, query));
   show(summaryOf(found.length), results);
 }
 
@@ -68,7 +71,7 @@ async function loadIndex() {
   try {
     const response = await fetch(INDEX_URL, { signal: AbortSignal.timeout(INDEX_TIMEOUT_MS) });
     if (!response.ok) throw new Error(`status ${response.status}`);
-    sections = await response.json();
+    index = buildIndex(await response.json());
   } catch {
     return show("The search index could not be loaded from the node. Press Enter to try again.", []);
   } finally {
@@ -89,22 +92,22 @@ function show(text, results) {
 
 /** @param {number} count */
 function summaryOf(count) {
-  if (count === 0) return "Nothing found. Try fewer or other words.";
+  if (count === 0) return "Nothing found. Try other words.";
   if (count > MOST_RESULTS) return `The best ${MOST_RESULTS} of ${count} sections`;
   return count === 1 ? "1 section" : `${count} sections`;
 }
 
 /**
  * @param {Section} section
- * @param {string[]} words
+ * @param {Query} query
  */
-function resultOf({ url, page, heading, text }, words) {
+function resultOf({ url, page, heading, text }, query) {
   /** @param {string} part */
-  const marked = (part) => splitAtMatches(part, words).map((each, index) => (index % 2 ? element("mark", "", each) : each));
+  const marked = (part) => splitAtMatches(part, query).map((each, at) => (at % 2 ? element("mark", "", each) : each));
   const link = element("a", "", element("strong", "", ...marked(heading)));
   link.href = new URL(url, INDEX_URL).href;
   if (page !== heading) link.append(" ", element("span", "search-page", ...marked(page)));
-  link.append(" ", element("span", "search-passage", ...marked(passageOf(text, words))));
+  link.append(" ", element("span", "search-passage", ...marked(passageOf(text, query))));
   return element("li", "", link);
 }
 

@@ -34,6 +34,12 @@ def page_groups(readme: str, pages: Collection[str]) -> dict[str, list[str]]:
     return groups
 
 
+def reference_pages(readme: str) -> set[str]:
+    """Return the pages of the tables that have the word "reference" in their first heading."""
+    tables = (table for table in _TABLE.findall(readme) if "reference" in _first_cell(table).lower())
+    return {name for table in tables for name in _LINK_TO_PAGE.findall(table)}
+
+
 def _rows(readme: str) -> Iterator[tuple[str, str]]:
     """Yield each row of the tables, after the title of its group.
 

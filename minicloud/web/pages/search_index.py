@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -14,6 +14,7 @@ from minicloud.web.pages.static_files import CONTENT_TYPES, StaticFile, etag_of
 
 if TYPE_CHECKING:
     from markdown_it import MarkdownIt
+    from markdown_it.token import Token
 
 _HEADING_OR_CODE = re.compile(r"^(?P<fence>`{3,}).*?^(?P=fence)|^(?P<heading>#{1,6}) ", re.DOTALL | re.MULTILINE)
 """Code blocks are matched only to skip them, because a comment in them looks like a heading."""
@@ -31,6 +32,10 @@ class Section(msgspec.Struct, frozen=True):
     """The page's title."""
     heading: str
     text: str
+    names: list[str]
+    """The names that the section's tables explain, such as settings and error codes."""
+    is_reference: bool
+    """Whether the page is for looking things up, as opposed to a guide."""
 
 
 class SearchIndex:
@@ -40,13 +45,13 @@ class SearchIndex:
     steps of one section, when a reader first searches.
     """
 
-    def __init__(self, texts: Mapping[str, str], titles: Mapping[str, str]) -> None:
+    def __init__(self, texts: Mapping[str, str], titles: Mapping[str, str], reference: Collection[str]) -> None:
         self.file: StaticFile | None = None
         """The index, after the last step."""
-        self.steps = self._build(texts, titles)
+        self.steps = self._build(texts, titles, reference)
         """The steps that remain. All requests share them, so each step runs only once."""
 
-    def _build(self, texts: Mapping[str, str], titles: Mapping[str, str]) -> Iterator[None]:
+    def _build(self, texts: Mapping[str, str], titles: Mapping[str, str], reference: Collection[str]) -> Iterator[None]:
         parser = new_parser()
         yield
         compressor = zlib.compressobj(wbits=_GZIP_FORMAT)
@@ -60,7 +65,7 @@ class SearchIndex:
         write(b"[")
         separator = b""
         for name, text in texts.items():
-            for section in _sections(parser, name, titles[name], text):
+            for section in _sections(parser, name, titles[name], text, is_reference=name in reference):
                 write(separator + msgspec.json.encode(section))
                 separator = b","
                 yield
@@ -69,7 +74,7 @@ class SearchIndex:
         self.file = StaticFile(bytes(content), CONTENT_TYPES[".json"], etag_of(bytes(content)), bytes(gzipped))
 
 
-def _sections(parser: MarkdownIt, name: str, title: str, text: str) -> Iterator[Section]:
+def _sections(parser: MarkdownIt, name: str, title: str, text: str, *, is_reference: bool) -> Iterator[Section]:
     """Yield the sections of a page. Each is parsed only when its turn comes."""
     anchors = Anchors()
     for source in _split_at_headings(without_html(text)):
@@ -85,7 +90,26 @@ def _sections(parser: MarkdownIt, name: str, title: str, text: str) -> Iterator[
         else:
             heading = title
             url = name
-        yield Section(url=url, page=title, heading=heading, text=" ".join(" ".join(blocks).split()))
+        yield Section(
+            url=url,
+            page=title,
+            heading=heading,
+            text=" ".join(" ".join(blocks).split()),
+            names=list(_names_in_tables(tokens)),
+            is_reference=is_reference,
+        )
+
+
+def _names_in_tables(tokens: list[Token]) -> Iterator[str]:
+    """Yield the first cell of each row of a table, and the code in each cell that has no prose."""
+    for before, cell, content in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        if cell.type != "td_open":
+            continue
+        parts = content.children or []
+        if not any(part.type == "text" and part.content.strip(", ") for part in parts):
+            yield from (part.content for part in parts if part.type == "code_inline")
+        elif before.type == "tr_open":
+            yield from plain_text(parts).split("; ")
 
 
 def _split_at_headings(text: str) -> Iterator[str]:

@@ -62,6 +62,16 @@ def test_nothing_else_is_served(world, name):
     assert world.ask("GET", f"/docs/{name}").code == 404
 
 
+def test_the_sidebar_lists_each_subsection_below_its_section(tmp_path):
+    (tmp_path / "README.md").write_text("# Start\n### Early\n## A\n### B <i>\n#### Too deep\n### C\n## D\n")
+    (tmp_path / "docs").mkdir()
+    assert (
+        '>Overview</a><ul><li><a href="#early">Early</a></li><li><a href="#a">A</a>'
+        '<ul><li><a href="#b-i">B &lt;i&gt;</a></li><li><a href="#c">C</a></li></ul></li>'
+        '<li><a href="#d">D</a></li></ul>'
+    ) in page_of(Docs(tmp_path / "docs"), "README.md")
+
+
 def test_an_installation_without_docs_says_so(world, monkeypatch, tmp_path):
     monkeypatch.setattr(pages, "shipped_docs", lambda: Docs(tmp_path / "docs"))
     response = world.ask("GET", "/docs/http.md")

@@ -8,7 +8,7 @@ import pytest
 
 from minicloud.http.turns import TurnBudget, run_at_once
 from minicloud.web.pages.docs import Docs, shipped_docs
-from minicloud.web.pages.page_groups import UNLISTED, page_groups
+from minicloud.web.pages.page_groups import UNLISTED, page_groups, reference_pages
 from minicloud.web.pages.search_index import SearchIndex
 from minicloud.web.routes import pages
 from tests.support.processes import TOP
@@ -37,13 +37,37 @@ def test_a_section_has_its_words_without_markup(newline):
         "Before.\n# The `a` page\nSee **the\n[guide](guide.md)**, 10<sup>3</sup>.\n"
         "## Use\n```sh\n# no heading\nls\n```\n## Use\n| a | b |\n|---|---|\n| c | d |\n"
     )
-    sections = sections_of(SearchIndex({"a.md": text.replace("\n", newline)}, {"a.md": "A"}))
-    assert sections == [
+    sections = sections_of(SearchIndex({"a.md": text.replace("\n", newline)}, {"a.md": "A"}, []))
+    assert [{field: section[field] for field in ("url", "page", "heading", "text")} for section in sections] == [
         {"url": "a.md", "page": "A", "heading": "A", "text": "Before."},
         {"url": "a.md#the-a-page", "page": "A", "heading": "The a page", "text": "See the guide, 10³."},
         {"url": "a.md#use", "page": "A", "heading": "Use", "text": "# no heading ls"},
         {"url": "a.md#use-1", "page": "A", "heading": "Use", "text": "a b c d"},
     ]
+
+
+def test_a_section_lists_the_names_that_its_tables_explain():
+    text = """\
+# Errors
+
+Not `in_prose`.
+
+| verdict | `code` | meaning |
+|---|---|---|
+| Healthy; All is **well** | `healthy` | see `other` |
+| `get`, [`put`](a.md) | | words |
+"""
+    [section] = sections_of(SearchIndex({"a.md": text}, {"a.md": "A"}, []))
+    assert section["names"] == ["Healthy", "All is well", "healthy", "get", "put"]
+
+
+@pytest.mark.thorough
+def test_the_index_tells_the_manuals_reference_from_its_guides():
+    is_reference = {
+        section["url"].partition("#")[0]: section["is_reference"]
+        for section in sections_of(shipped_docs().search_index)
+    }
+    assert [is_reference[name] for name in ("python-reference.md", "locks.md", "README.md")] == [True, False, False]
 
 
 @pytest.mark.thorough
@@ -100,6 +124,7 @@ A [link](docs/prose.md) outside the tables.
         ("HTTP", ["d.md", "c.md"]),
         (UNLISTED, ["prose.md"]),
     ]
+    assert reference_pages(readme) == {"c.md", "d.md"}
 
 
 def test_each_page_of_the_manual_is_in_a_group_of_the_readme():
