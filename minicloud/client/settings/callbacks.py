@@ -36,6 +36,8 @@ class ChangeCallback:
         self._function = function
         self._transport = transport
         self._is_blocking = is_blocking
+        self._revision = 0
+        """The revision of the settings in the last call that has begun."""
         self._delivered: object = None
         """The settings of the last call that has ended. So a child repeats a call that its fork has
         interrupted.
@@ -80,13 +82,17 @@ class ChangeCallback:
             follower.changed.notify()
 
     async def _call(self, follower: Follower) -> None:
-        settings = follower.last_good.status.settings
+        status = follower.last_good.status
+        settings = status.settings
+        self._revision = status.accepted_revision
         outer = _running.get()
         _running.set(self)
         try:
             await self._finish(self._function(settings))
         except (Exception, SystemExit) as error:
             self._warn(follower, error)
+        else:
+            follower.set_callback_warning("")
         finally:
             _running.set(outer)  # ``reset`` would fail if the garbage collector ends this coroutine.
             self._delivered = settings
@@ -111,6 +117,8 @@ class ChangeCallback:
         if follower.is_over:  # With Twisted, ``close`` ends a call with an ordinary exception.
             return
         check_process(follower.process)  # The fork may have broken a request of the function.
+        # The revision lets the dashboard tell a new failure from the one before.
+        follower.set_callback_warning(f"on_change has raised {type(error).__name__} for revision {self._revision}")
         _log.warning(
             "on_change of the settings %s has raised %s. Its text is not shown, because it may contain a value.",
             follower.last_good.label,

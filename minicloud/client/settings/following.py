@@ -45,6 +45,8 @@ class Follower:
         self._keys = keys
         self._transport = keys._transport
         self._reporter = None if service is None else Reporter(keys, service, prefixes)
+        self._callback_warning = ""
+        self._reported_callback_warning = ""
         self._news = Signal()
         """Wakes the task ``_follow``."""
 
@@ -182,13 +184,15 @@ class Follower:
             if self.is_over:
                 return
             self._retry_refusal()
+            if self._has_callback_news():
+                self._report()
             self.last_good.maintain_cache(self._keys._router.configured)
             self._guard()
             self.changed.notify()
             await self._transport.wait(self._news, self._has_work, LONGEST_PAUSE_S)
 
     def _has_work(self) -> bool:
-        if self.is_over or self._is_read_wanted:
+        if self.is_over or self._is_read_wanted or self._has_callback_news():
             return True
         if self._read_error is not None:  # Pause before the next try.
             return False
@@ -200,8 +204,9 @@ class Follower:
 
     async def _catch_up(self) -> None:
         """Give ``last_good`` a state that is at least as new as that of each watch."""
-        # Get the time first: other threads may advance the watches meanwhile.
+        # Get the states last: other threads may advance the watches meanwhile.
         watched_until = min(watch.current_at for watch in self.watches)
+        passed_revision = min(watch.passed_revision for watch in self.watches)
         states = [watch.state for watch in self.watches]
         unseen = [
             state
@@ -217,6 +222,7 @@ class Follower:
         if self._read_error is None:
             self._handled = states
             self._current_at = max(self._current_at, watched_until)
+            self._check_quickly(states, passed_revision, watched_until)
 
     def _has_seen(self, watched: PrefixState) -> bool:
         """Return whether ``last_good``'s state includes that of a watch.
@@ -270,10 +276,6 @@ class Follower:
         if self.last_good.status.refusal is None:  # Otherwise, only a read may renew the record.
             self._report()
 
-    def _report(self) -> None:
-        if self._reporter is not None and self.last_good.status.has_settings:
-            self._reporter.report(self.last_good.status)
-
     def _guard(self) -> None:
         """Log when the settings become stale or current again, and leave a node that lags."""
         if not self.is_stale:
@@ -293,6 +295,33 @@ class Follower:
     def _why_stale(self) -> str:
         troubles = (watch.stream.trouble for watch in self.watches if watch.stream.trouble)
         return str(self.error or next(troubles, "no node has confirmed that they are current"))
+
+    # Reporting
+
+    def set_callback_warning(self, warning: str) -> None:
+        """Put the outcome of a call of ``on_change`` into the record. Empty means success.
+
+        Any thread may call this.
+        """
+        self._callback_warning = warning
+        self._news.notify()
+
+    def _has_callback_news(self) -> bool:
+        return self._callback_warning != self._reported_callback_warning
+
+    def _report(self) -> None:
+        self._reported_callback_warning = self._callback_warning
+        status = self.last_good.status
+        # After a start from the cache, there is no record until the first read.
+        if self._reporter is not None and status.has_settings and status.newest is not None:
+            self._reporter.report(status, self._reported_callback_warning)
+
+    def _check_quickly(self, states: Sequence[PrefixState | None], revision: int, current_at: float) -> None:
+        """Publish the revision of a heartbeat as a check, if the watches have the judged keys."""
+        if self._reporter is None or not self._reporter.wants_quick_check(current_at):
+            return
+        if all(state is not None and self._has_seen(state) for state in states):
+            self._reporter.confirm(revision)
 
     # Catching up on demand
 

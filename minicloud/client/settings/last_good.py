@@ -36,6 +36,8 @@ class Status:
     """The revision of the change that has led to ``newest``."""
     refusal: InvalidSettings | None = None
     """Set while the newest keys are invalid."""
+    changes_by_check: Mapping[Fault, set[str]] = field(factory=dict)
+    """For each failing check of a whole model, the keys that had changed when it began to fail."""
     unknown_keys: tuple[str, ...] = ()
     """The newest keys that no field takes, in the order of the record's ``unknown_keys``."""
     expiry_hints: Mapping[str, str] = field(factory=dict)
@@ -61,6 +63,10 @@ class Status:
     def changed_keys(self) -> set[str]:
         """Return the keys in which the newest state differs from the accepted one."""
         return _differing_keys(self.accepted, self.newest)
+
+    def suspects(self) -> set[str]:
+        """Return the keys that may have made a check of a whole model fail."""
+        return {key for keys in self.changes_by_check.values() for key in keys} & self.changed_keys()
 
     def accepting(self, state: PrefixState, conversion: Conversion, revision: int) -> Status:
         """Return a status in which the program uses these valid keys."""
@@ -147,11 +153,14 @@ class LastGoodSettings:
             newest_conversion=conversion,
             newest_revision=revision,
             refusal=None,
+            changes_by_check={},
             unknown_keys=_rank_unknown_keys(conversion, state, old),
         )
         if conversion.faults:
             new = self._with_parents_cache(new, until=state.revision) or new
-            new = evolve(new, refusal=InvalidSettings(explain(conversion.faults, new.changed_keys())))
+            checks = [fault for fault in conversion.faults if fault.is_ambiguous]
+            new = evolve(new, changes_by_check={check: _changes_behind(check, old, new) for check in checks})
+            new = evolve(new, refusal=InvalidSettings(explain(conversion.faults, new.suspects())))
         else:
             new = new.accepting(state, conversion, revision)
             if self._cache is not None:
@@ -228,6 +237,21 @@ class LastGoodSettings:
 def _log_new_hints(old: Status, new: Status) -> None:
     for hint in sorted(set(new.hints) - set(old.hints)):
         _log.warning("%s.", hint)
+
+
+def _changes_behind(check: Fault, old: Status, new: Status) -> set[str]:
+    """Return the keys that had changed when a check of a whole model began to fail.
+
+    If ``low`` exceeds ``high``, a later change of ``title`` is not to blame. But if ``low`` is put
+    back and the check still fails, any changed key may be the cause.
+    """
+    changed_keys = new.changed_keys()
+    for earlier, keys in old.changes_by_check.items():
+        is_same_check = earlier.text == check.text and not set(earlier.keys).isdisjoint(check.keys)
+        suspects = keys & old.changed_keys()  # At a start from the cache, all keys had seemed new.
+        if is_same_check and suspects and suspects <= changed_keys:
+            return suspects
+    return changed_keys
 
 
 def _unknown_as_faults(conversion: Conversion, model: DeclaredType) -> Iterator[Fault]:

@@ -120,8 +120,9 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     # Only a Python program with ``settings(service=)`` fills the following fields.
 
     warning: str = ""
-    """What may be wrong even if the settings are accepted, such as a misspelt name. ``reason`` has
-    this text, too, because older readers do not know this field.
+    """What may be wrong even if the settings are accepted, such as a misspelt name or an error in
+    ``on_change``. Several warnings are joined with "; ". ``reason`` has this text, too, because
+    older readers do not know this field.
     """
     refused_keys: tuple[str, ...] = ()
     """The full names of the keys that the refusal blames, cut after MAX_RECORD_NAMES. A required

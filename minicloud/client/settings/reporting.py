@@ -31,11 +31,15 @@ LEAVING_S = READ_TIMEOUT_S + 1.0
 silent server.
 """
 
-SHORTEST_PAUSE_S = 0.5
-"""The least time between two checks. The follower looks about once a second whether one is due."""
+QUICK_FOR_S = 10.0
+"""For this long after a change, each heartbeat of the watches is published as a *quick check*.
 
-PAUSE_SHARE = 0.25
-"""The pause between two checks, as a share of the time since the record last had news."""
+``rollout --wait`` needs a check from after its own start, and a pipeline starts it just after a
+change. Unlike the regular check, a quick one needs no read.
+"""
+
+SHORTEST_PAUSE_S = 1.0
+"""The least time before a quick check, because each of several watches gets the same heartbeat."""
 
 _log = logging.getLogger("minicloud")
 
@@ -53,8 +57,11 @@ class Reporter:
         self._record: InstanceRecord | None = None
         self._sent_record: InstanceRecord | None = None
         self._reported_at = -inf
-        self._pause_s = SHORTEST_PAUSE_S
-        self._changed_at = -inf
+        self._status = Status()
+        """The status of the last report."""
+        self._hints: list[str] = []
+        """The hints of that status, the newest first, because a long warning is cut."""
+        self._quick_until = -inf
         self._news = Signal()
         self._cancel: Callable[[], object] = lambda: None
         self._is_running = False
@@ -64,24 +71,42 @@ class Reporter:
     @property
     def is_due(self) -> bool:
         """Whether it is time to read the keys, and to confirm that no change was missed."""
-        return self._transport.now() - self._reported_at >= self._pause_s
+        return self._transport.now() - self._reported_at >= records.RECORD_EVERY_S
 
-    def report(self, status: Status) -> None:
-        """Publish the status soon, if it has news or the record is due.
+    def report(self, status: Status, callback_warning: str) -> None:
+        """Publish the status soon, if it has news or the record is due."""
+        ranks = {hint: rank for rank, hint in enumerate(self._hints)}
+        self._hints = sorted(status.hints, key=lambda hint: ranks.get(hint, -1))
+        warnings = [callback_warning, *self._hints] if callback_warning else self._hints
+        record = _record_of(status, self._prefixes, warnings)
+        if self._has_new_outcome(status, record):
+            self._quick_until = self._transport.now() + QUICK_FOR_S
+        self._status = status
+        if self._has_news(record) or self.is_due:
+            self._publish(record)
 
-        ``rollout --wait`` needs a check from after its own start, and a pipeline starts it just
-        after a change. So the checks are frequent at first, and slow down to RECORD_EVERY_S.
-        """
-        now = self._transport.now()
-        record = _record_of(status, self._prefixes)
-        if self._has_news(record):
-            self._changed_at = now
-        elif not self.is_due:
-            return
+    def wants_quick_check(self, current_at: float) -> bool:
+        """Return whether to publish that no change was missing at the time ``current_at``."""
+        return self._reported_at + SHORTEST_PAUSE_S <= current_at <= self._quick_until
+
+    def confirm(self, revision: int) -> None:
+        """Publish a quick check: the reported keys lack no change up to this revision."""
+        if self._record is not None and revision > self._record.checked_revision:
+            self._publish(msgspec.structs.replace(self._record, checked_revision=revision))
+
+    def _publish(self, record: InstanceRecord) -> None:
         self._record = record
-        self._reported_at = now
-        self._pause_s = min(max(PAUSE_SHARE * (now - self._changed_at), SHORTEST_PAUSE_S), records.RECORD_EVERY_S)
+        self._reported_at = self._transport.now()
         self._news.notify()
+
+    def _has_new_outcome(self, status: Status, record: InstanceRecord) -> bool:
+        """Return whether the settings, the refusal or the warning have changed."""
+        return (
+            self._record is None
+            or status.settings is not self._status.settings
+            or str(status.refusal) != str(self._status.refusal)
+            or record.warning != self._record.warning
+        )
 
     def _has_news(self, record: InstanceRecord) -> bool:
         if self._record is None:
@@ -147,7 +172,7 @@ class Reporter:
                 self._has_warned = False
 
 
-def _record_of(status: Status, prefixes: tuple[str, ...]) -> InstanceRecord:
+def _record_of(status: Status, prefixes: tuple[str, ...], warnings: Sequence[str]) -> InstanceRecord:
     assert status.newest is not None, "a report follows a read"
     conversion = status.newest_conversion
     lacks = sorted(status.changed_keys() - conversion.unknown_keys)
@@ -162,21 +187,21 @@ def _record_of(status: Status, prefixes: tuple[str, ...]) -> InstanceRecord:
         lacks=tuple(lacks[: records.MAX_RECORD_NAMES]),
         lacks_count=len(lacks),
         has_failed=status.refusal is not None,
-        reason="; ".join(_reasons(status))[: records.MAX_REASON_CHARACTERS],
-        warning="; ".join(status.hints)[: records.MAX_REASON_CHARACTERS],
+        reason="; ".join(_reasons(status, warnings))[: records.MAX_REASON_CHARACTERS],
+        warning="; ".join(warnings)[: records.MAX_REASON_CHARACTERS],
         refused_keys=refused_keys,
         refused_reasons=tuple(reasons_by_key[key][: records.MAX_KEY_REASON_CHARACTERS] for key in refused_keys),
         unknown_keys=status.unknown_keys[: records.MAX_RECORD_NAMES],
     )
 
 
-def _reasons(status: Status) -> Iterator[str]:
+def _reasons(status: Status, warnings: Sequence[str]) -> Iterator[str]:
     if status.refusal is not None:
-        # Beside a refusal, unknown keys would look like its cause. But a hint may explain it.
+        # Beside a refusal, unknown keys would look like its cause. But a warning may explain it.
         yield str(status.refusal)
-        yield from (f"note: {hint}" for hint in status.hints)
+        yield from (f"note: {warning}" for warning in warnings)
         return
-    yield from status.hints
+    yield from warnings
     conversion = status.newest_conversion
     if conversion.unknown_keys:
         yield f"no field takes {list_keys(conversion.unknown_keys)}"
@@ -186,12 +211,11 @@ def _reasons(status: Status) -> Iterator[str]:
 
 def _blamed_keys(status: Status, prefixes: tuple[str, ...]) -> dict[str, str]:
     """Return the keys that have caused the refusal, each with the text of its first fault."""
-    changed_keys = status.changed_keys()
+    suspects = status.suspects()
     reasons_by_key: dict[str, str] = {}
     for fault in status.newest_conversion.faults:
-        # If a check of a whole model has failed, its unchanged keys were good enough before.
-        only_changed = fault.is_ambiguous and len(fault.keys) > 1
+        only_suspects = fault.is_ambiguous and len(fault.keys) > 1
         for key in fault.keys:
-            if key not in prefixes and (key in changed_keys or not only_changed):
+            if key not in prefixes and (key in suspects or not only_suspects):
                 reasons_by_key.setdefault(key, fault.text)
     return reasons_by_key

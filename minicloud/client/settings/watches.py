@@ -31,6 +31,8 @@ class PrefixWatch:
         """The keys after the last complete listing or change. None before the first listing."""
         self.current_at = -inf
         """``state`` contains every write that was acknowledged before this time."""
+        self.passed_revision = 0
+        """``state`` contains every write up to this revision. The stream itself may be ahead."""
         self.error: ClientError | None = None
         self._transport = keys._transport
         self._prefix = prefix
@@ -71,6 +73,7 @@ class PrefixWatch:
         # A node older than 0.4 does not mark the end of a transaction, but its next heartbeat does.
         if self._is_changed and self.stream.position.passed_revision:
             self._publish(self.stream.position.passed_revision)
+        self.passed_revision = self.stream.position.passed_revision
         self.current_at = self.stream.current_at
         self.error = None
         self._news.notify()

@@ -44,6 +44,28 @@ def test_an_error_is_logged_without_its_text_and_ends_nothing(program: Program, 
     assert "hunter2" not in caplog.text
 
 
+def test_the_record_warns_of_an_error_until_a_call_succeeds(program: Program) -> None:
+    program.start(service="shop", on_change=lambda shop: int(shop.password or 0))
+    for password in ("hunter2", "hunter3"):
+        program.write({"a/password": password})
+        (record,) = program.records()
+        warning = f"on_change has raised ValueError for revision {record['revision']}"
+        assert (record["state"], record["warning"], record["reason"]) == ("current", warning, warning)
+    program.write({"a/port": "8o"})
+    assert program.records()[0]["reason"] == f"'a/port': expected int (invalid); note: {warning}"
+    program.write({"a/port": 2, "a/password": 7})
+    assert [(each["warning"], each["reason"]) for each in program.records()] == [("", "")]
+
+
+def test_an_error_after_a_start_from_the_cache_reaches_the_first_record(program: Program, tmp_path) -> None:
+    program.start(cache=tmp_path / "cache")
+    program.lose_cluster()
+    live = program.start(cache=tmp_path / "cache", service="shop", on_change=lambda shop: 1 / 0)
+    program.regain_cluster()
+    program.network.result(live.sync())
+    assert "ZeroDivisionError" in program.records()[0]["warning"]
+
+
 def test_a_call_may_sync_and_close_the_settings(network: Network, program: Program, caplog) -> None:
     synced = []
 

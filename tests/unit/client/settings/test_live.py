@@ -10,7 +10,8 @@ import pytest
 from minicloud.client import ClientClosed, InvalidSettings, Unauthorized, Unavailable
 from minicloud.client.settings.following import RETRY_EVERY_S
 from minicloud.client.settings.last_good import LastGoodSettings
-from minicloud.client.settings.records import MAX_RECORD_NAMES, RECORD_EVERY_S
+from minicloud.client.settings.records import MAX_REASON_CHARACTERS, MAX_RECORD_NAMES, RECORD_EVERY_S
+from minicloud.client.settings.reporting import QUICK_FOR_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER
 from tests.unit.client.settings.program import RECORDS, Program, Shop
@@ -333,21 +334,107 @@ def test_the_record_lists_the_unknown_key_that_has_changed_last_first(program: P
     assert record["reason"].startswith("no field takes 'a/other0', ")
 
 
-@pytest.mark.thorough
-def test_the_record_is_confirmed_often_after_a_change_and_later_rarely(network: Network, program: Program) -> None:
-    def checks_within(seconds: int) -> int:
-        revisions = set()
-        for _ in range(2 * seconds + 1):
-            revisions.add(program.records()[0]["checked_revision"])
-            network.pass_time(0.3)
-        return len(revisions) - 1
+def test_a_new_warning_is_not_cut_off_by_older_ones(program: Program) -> None:
+    names = [f"{letter * 40}_name" for letter in "bcdefgz"]
+    program.write({f"a/{name}x": 1 for name in names[:-1]})
+    program.start(model=make_dataclass("Wide", [(name, int, 0) for name in [*names, "port"]]), service="shop")
+    program.write({f"a/{names[-1]}x": 1})
+    program.write({"a/other": 1})
+    (record,) = program.records()
+    assert len(record["warning"]) == MAX_REASON_CHARACTERS
+    assert record["warning"].startswith(f"'a/{names[-1]}x'")
 
-    program.start(service="shop")
-    assert checks_within(3) >= 2
-    network.pass_time(5 * RECORD_EVERY_S)
-    assert checks_within(5) <= 1
-    program.write({"a/port": 2})
-    assert checks_within(3) >= 2
+
+@dataclass
+class Pool:
+    low: int = 1
+    high: int = 5
+    title: str = ""
+
+    def __post_init__(self) -> None:
+        if self.low > self.high:
+            raise ValueError
+
+
+@pytest.mark.parametrize(
+    ("changes", "blamed"),
+    [
+        ([{"p/low": 9}, {"p/title": "new"}], ["p/low"]),
+        ([{"p/low": 9}, {"p/title": "new"}, {"p/low": 8}], ["p/low"]),
+        ([{"p/low": 9}, {"p/high": 0}, {"p/low": 6}], ["p/high"]),
+        ([{"p/low": 9}, {"p/low": 6}, {"p/high": 0}], ["p/high"]),
+        ([{"p/high": None}, {"p/title": "new"}], []),
+    ],
+    ids=["a later key", "a second try", "the first is put back", "a new failure", "a delete"],
+)
+def test_a_check_that_keeps_failing_blames_no_later_key(program: Program, changes: list, blamed: list) -> None:
+    program.write({"p/low": 6, "p/high": 7})
+    live = program.start("p/", model=Pool, service="shop")
+    for change in changes:
+        program.write(change)
+    assert [(each["state"], each["refused_keys"]) for each in program.records()] == [("refused", blamed)]
+    if blamed:
+        assert str(live.error).startswith(f"{blamed[0]!r}: ")
+
+
+def test_a_start_from_the_cache_blames_no_later_key_either(program: Program, tmp_path: Path) -> None:
+    program.write({"p/low": 6, "p/high": 7, "p/title": "old"})
+    program.start("p/", model=Pool, cache=tmp_path / "cache")
+    program.write({"p/low": 9})
+    program.start("p/", model=Pool, cache=tmp_path / "cache", service="shop")
+    program.write({"p/title": "new"})
+    assert program.records()[0]["refused_keys"] == ["p/low"]
+
+
+def count_calls(owner: object, name: str) -> list:
+    """Return a list that gets an entry for each call of a method."""
+    calls, method = [], getattr(owner, name)
+    setattr(owner, name, lambda *arguments, **options: calls.append(arguments) or method(*arguments, **options))
+    return calls
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("prefixes", [["a/"], ["a/", "b/"]])
+@pytest.mark.parametrize(
+    ("change", "is_quick"),
+    [({"a/port": 2}, True), ({"a/port": "8o"}, True), ({"a/pasword": 1}, True), ({"a/other": 1}, False)],
+    ids=["settings", "refusal", "warning", "unused key"],
+)
+def test_heartbeats_confirm_the_record_for_a_while_after_a_change(
+    network: Network, program: Program, prefixes: list[str], change: dict, is_quick: bool
+) -> None:
+    def is_confirmed_soon() -> bool:
+        revision = network.result(program.writer.put("elsewhere", "1")).revision
+        network.pass_time(2.5)
+        return program.records()[0]["checked_revision"] >= revision
+
+    program.start(*reversed(prefixes), service="shop")
+    assert is_confirmed_soon()
+    network.pass_time(QUICK_FOR_S)
+    program.write(change)
+    assert program.records()[0]["newest_revision"] == network.result(program.writer.item(*change)).revision
+    reads, writes = count_calls(program.kv, "page"), count_calls(program.kv, "put")
+    assert [is_confirmed_soon(), is_confirmed_soon()] == [is_quick, is_quick]
+    assert reads == []
+    assert len(writes) <= (3 if is_quick else 0)
+
+    network.pass_time(QUICK_FOR_S)
+    reads.clear()
+    writes.clear()
+    network.pass_time(2 * RECORD_EVERY_S)
+    assert 1 <= len(writes) <= 2
+    assert len(reads) == len(writes) * len(prefixes)
+
+
+def test_no_heartbeat_confirms_a_change_that_could_not_be_read(network: Network, program: Program) -> None:
+    async def fail(*arguments: object, **options: object) -> None:
+        raise Unavailable(())
+
+    program.start("a/", "b/", service="shop")
+    program.kv.page = fail
+    revision = network.result(program.writer.put("a/port", "2")).revision
+    network.pass_time(3)
+    assert program.records()[0]["checked_revision"] < revision
 
 
 def test_closing_the_client_deletes_the_record(network: Network, program: Program, caplog) -> None:
