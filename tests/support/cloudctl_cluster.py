@@ -56,5 +56,5 @@ def run_example(cluster: CloudctlCluster) -> int:
     done = cluster.run_program(example())
     assert (done.returncode, done.stderr) == (0, "")
     text, revision = done.stdout.rsplit(maxsplit=1)
-    assert text == "blue at revision"
+    assert text == "dark blue at revision"
     return int(revision)

@@ -388,18 +388,17 @@ class SettingsMethods(KeyMethods):
         refuse_unknown: bool = False,
         on_change: Callable[[T], object] | None = None,
     ) -> AsyncSettings[T]:
-        """Return typed settings that follow the cluster, for a ``with`` block (``async with``, if
-        asynchronous)::
+        """Return typed settings that follow the cluster.
+
+        Use them in a ``with`` block (``async with``, if asynchronous), or call their ``start()``::
 
             with kv.settings(models.Shop, "shop/", "secrets/shop/") as live:
                 print(live.current.db.port + 1)
 
-        ``model`` is a dataclass, an attrs class, a msgspec Struct or a pydantic model. It gets the
-        keys under the prefixes as they were at one revision, except locks and keys that expire. If
-        a change does not fit, ``current`` keeps the last valid settings, ``error`` says why, and
-        the logger ``minicloud`` warns once. Refused keys are tried again every 10 s, because they
-        may name a file that arrives later. No message contains a value. A prefix may have 8 MiB.
+        ``docs/settings-reference.md`` says which field a key sets, and what its value means.
 
+        - ``model``: a dataclass, an attrs class, a msgspec Struct or a pydantic model.
+        - ``prefixes``: where its keys are. If two prefixes set the same field, the later one wins.
         - ``may_be_empty``: the prefixes that need not set any field. For the others, that is
           invalid, so a misspelt or deleted folder does not silently give you the defaults.
         - ``cache``: a file for the last valid keys, so that the program can start during an outage
@@ -419,84 +418,6 @@ class SettingsMethods(KeyMethods):
           their own, so a slow function skips states, but never delays ``current``. An asynchronous
           client awaits the result, and ``close()`` cancels that. If the function raises an error,
           its type is logged, and the calls go on. The function may call ``sync()``.
-
-        Only the process that has called ``start()`` writes the cache and the record. A forked
-        process follows the keys, and calls ``on_change``, from its first use of the settings. It
-        reads its parent's cache, so it has the last valid settings even if the keys are invalid.
-
-        Which field a key sets:
-
-        - A field matches by its name or alias. Case, and ``-`` for ``_``, make no difference. ``/``
-          and ``__`` nest, so ``db/port`` and ``DB__PORT`` both set ``db.port``. The names in a dict
-          stay as they are. If the dict holds models or dicts, and a name is empty or has a slash,
-          store that dict as JSON.
-        - Two keys for one field in one prefix are invalid. A key that no field takes is logged
-          once, and never reaches the model.
-        - ``DB_PASSWORD`` also sets ``db.password``, and ``db/host`` sets ``db_host``, because
-          ``cloudctl run`` treats them as one name. This is the weakest match. It counts only if no
-          other field takes the key, and no other key of that prefix sets the field. It enters no
-          dict and no union of models, and does not switch on a model that is None by default.
-        - A later prefix merges into models and dicts, and replaces everything else.
-        - If keys set a part of a default model, its other fields stay, unless its class computes
-          them. A field whose default a validator would change a second time needs a key, too. A
-          default dict is replaced.
-        - A random text, bytes, secret or UUID from a default factory stays the same while no key
-          sets its field, except in the items of a list. Times and numbers are made again.
-
-        What a value means depends on the declared type:
-
-        - ``str`` gets the text as it is, and ``bytes`` the bytes.
-        - ``bool`` takes true/false, yes/no, on/off and 1/0, in any case. An ``int`` may also be
-          ``1e3`` or ``0x10``.
-        - An enum or a ``Literal`` takes one of its values. Dates and times are in ISO 8601. A
-          ``timedelta`` may also be ``90`` or ``1m30s``. Another class, such as ``Path``, is called
-          with the text.
-        - A list, a set or a tuple is JSON, whose items follow these rules. A model or a dict is a
-          folder, or an object in JSON.
-        - ``X | None`` is read as X. ``Any`` and other unions get a JSON value if that loses
-          nothing: ``false`` becomes False, but ``1.10`` stays text.
-        - An empty value is None if the field allows that, and stays empty for ``str``, ``bytes``
-          and their secret forms. Otherwise, it is invalid. It means the default only with
-          ``env_ignore_empty``.
-        - The model's constraints and validators apply.
-
-        A field's "before", "wrap" or "plain" validator in pydantic gets the value unconverted, so
-        it may read ``30`` as minutes, or split ``a,b`` into a list:
-
-        - In a BaseSettings, it gets the text. Elsewhere, it gets a JSON value if that loses
-          nothing, but a text, bytes, a secret or a path gets the text, and a ``bool`` gets a bool.
-        - Lists and objects in JSON are parsed first, even with ``NoDecode``. An empty value stays
-          empty, unless the field allows None.
-        - If pydantic then cannot read the value, as with ``1m30s``, or the validator raises
-          TypeError or AttributeError, the field is converted, and validated again. A ValueError or
-          a failed constraint is final.
-        - ``Any``, a union with ``str``, a whole model's validator and a converter of attrs get the
-          converted value.
-
-        A BaseSettings gets what pydantic-settings would read from the same ``.env`` file, or the
-        keys are refused. ``env_prefix``, ``env_nested_delimiter``, ``env_ignore_empty``,
-        ``env_parse_none_str`` and ``env_parse_enums`` count, and so do the variables of an inner
-        BaseSettings. These are the differences:
-
-        - More names match, as described above, even with ``case_sensitive``. ``__`` always nests,
-          and wins over another delimiter. A field's name may contain the delimiter.
-        - ``env_prefix`` is optional. But if any key of a prefix has it, a name in capitals without
-          it is not the class's, unless it is an alias, or the only key for a required field.
-        - ``DB_PASSWORD`` sets ``db.password`` if it overrides an earlier prefix. Otherwise, it does
-          so only if the class declares that name.
-        - An inner BaseSettings takes a variable of its own only if it has an ``env_prefix``, an
-          ``env_file`` or an alias for it. If the outer class takes the same name, it must be in
-          capitals to count for both.
-        - The names in a dict keep their case, and the rest of a default model stays.
-        - ``extra="allow"`` gets no keys, and ``extra="forbid"`` refuses none.
-        - Values follow the rules above: there are more spellings, an empty value is None if the
-          field allows that, ``Any`` and unions get JSON, and a model's validator gets converted
-          values.
-        - The validator of a list or a dict gets any value but a list or an object in JSON as text,
-          even without ``NoDecode``.
-        - YAML's null is stored as an empty value. So ``env_ignore_empty`` keeps it for a field that
-          allows None, unless the name is in capitals.
-        - The text of ``env_parse_none_str`` stays a text for a field that does not allow None.
         """
         return AsyncSettings(
             self,

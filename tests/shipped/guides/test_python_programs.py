@@ -1,4 +1,4 @@
-"""The programs of the client's guide that run until they are stopped, each as several processes, with real nodes."""
+"""The programs of the Python guides that run until they are stopped, each as several processes, with real nodes."""
 
 import os
 import re
@@ -25,15 +25,17 @@ from tests.support.document import examples, read
 from tests.support.ports import free_ports
 from tests.support.processes import environment
 
+WEB_GUIDE = "docs/web-services.md"
+
 PROGRAMS = {
     found.block.mark or found.place: found.block.text
-    for guide in ("docs/python.md", "docs/locks.md")
+    for guide in ("docs/python.md", WEB_GUIDE, "docs/locks.md")
     for found in examples(guide)
     if found.block.language == "python"
 }
 """The Python programs of the guides, by their mark, such as ``cron-job``, or their place."""
 
-(CHANGE_GREETING,) = re.findall(r"After `(kv.*?)` in any program", read("docs/python.md"))
+(CHANGE_GREETING,) = re.findall(r"After `(kv.*?)` in any program", read(WEB_GUIDE))
 
 
 @pytest.fixture
@@ -69,18 +71,19 @@ def save_web_services(folder: Path) -> None:
         "website.py": "web-settings",
         "service.py": "web-service",
         "api.py": "fastapi-service",
-        "address.py": "fastapi-lease",
         "reports.py": "fastapi-leader",
         "processors.py": "django",
         "test_site.py": "settings-test",
     }
     for name, mark in marks.items():
         (folder / name).write_text(PROGRAMS[mark])
+    # The later definition of ``work`` replaces the earlier one.
+    (folder / "address.py").write_text(PROGRAMS["fastapi-leader"] + PROGRAMS["fastapi-lease"])
 
 
 def server_command(mark: str, port: int) -> list[str]:
     """Return the guide's command that starts a web server."""
-    (command,) = (found.block.text for found in examples("docs/python.md") if found.block.mark == mark)
+    (command,) = (found.block.text for found in examples(WEB_GUIDE) if found.block.mark == mark)
     return [sys.executable, "-m", *shlex.split(command.replace("8000", str(port)))]
 
 
@@ -214,7 +217,7 @@ def test_the_services_recover_from_an_outage_that_outlasts_their_ttls(
 
         for name in NAMES:
             (cluster.kill if outage == "killed" else cluster.freeze)(name)
-        wait_until_logged("address", "The address is not published")
+        wait_until_logged("address", "Standing by")
         wait_until_logged("leader", "Standing by" if outage == "killed" else "is lost")
         wait_until_logged("reports", "Standing by")
         wait_until_logged("gevent", "are stale")
@@ -284,17 +287,53 @@ with ThreadPoolExecutor(8) as threads:
 """
 
 
+def output_of(program: str, folder: Path, servers: str) -> str:
+    own_cluster = environment(MINICLOUD_SERVER=servers)
+    command = [sys.executable, "-c", program]
+    return subprocess.check_output(command, cwd=folder, env=own_cluster, text=True, timeout=TIMEOUT_S)
+
+
 @pytest.mark.thorough
 def test_threads_that_ask_at_once_share_one_instance_of_the_settings(cluster: CloudctlCluster, tmp_path: Path) -> None:
     save_web_services(tmp_path)
-    printed = subprocess.check_output(
-        [sys.executable, "-c", FIRST_REQUESTS],
-        cwd=tmp_path,
-        env=environment(MINICLOUD_SERVER=cluster.servers),
-        text=True,
-        timeout=TIMEOUT_S,
-    )
-    assert printed == "1\n"
+    assert output_of(FIRST_REQUESTS, tmp_path, cluster.servers) == "1\n"
+
+
+CALLBACK_THAT_CALLS_LIVE = """
+from functools import partialmethod
+from minicloud import Client
+from website import live
+
+Client.settings = partialmethod(Client.settings, on_change=lambda _: print("on_change sees", live().current.greeting))
+print("the request sees", live().current.greeting)
+"""
+
+
+@pytest.mark.thorough
+def test_the_first_call_of_on_change_may_ask_for_the_settings(cluster: CloudctlCluster, tmp_path: Path) -> None:
+    save_web_services(tmp_path)
+    printed = output_of(CALLBACK_THAT_CALLS_LIVE, tmp_path, cluster.servers)
+    assert printed == "on_change sees Hello\nthe request sees Hello\n"
+
+
+START_AFTER_TYPO = """
+from minicloud import Client, InvalidSettings
+from website import live
+
+with Client.from_env() as kv:
+    for greeting in (b"\\xff is not UTF-8", b"\\xff again", b"Welcome"):
+        kv["site/greeting"] = greeting
+        try:
+            print(live().current.greeting)
+        except InvalidSettings:
+            print("invalid")
+"""
+
+
+@pytest.mark.thorough
+def test_each_call_after_a_failed_start_tries_again(cluster: CloudctlCluster, tmp_path: Path) -> None:
+    save_web_services(tmp_path)
+    assert output_of(START_AFTER_TYPO, tmp_path, cluster.servers).split() == ["invalid", "invalid", "Welcome"]
 
 
 @pytest.mark.thorough
@@ -339,20 +378,34 @@ def test_context_processor(minicloud, minicloud_env):
 """
 
 
-@pytest.mark.thorough
-def test_the_web_services_can_be_tested_with_the_fixtures(tmp_path: Path) -> None:
-    save_web_services(tmp_path)
-    (tmp_path / "test_others.py").write_text(OTHER_WEB_TESTS)
+def output_of_pytest(folder: Path) -> str:
     done = subprocess.run(
         [sys.executable, "-m", "pytest"],
-        cwd=tmp_path,
+        cwd=folder,
         env=environment(),
         capture_output=True,
         text=True,
         timeout=4 * TIMEOUT_S,
         check=False,
     )
-    assert "3 passed" in done.stdout, done.stdout
+    return done.stdout
+
+
+@pytest.mark.thorough
+def test_the_web_services_can_be_tested_with_the_fixtures(tmp_path: Path) -> None:
+    save_web_services(tmp_path)
+    (tmp_path / "test_others.py").write_text(OTHER_WEB_TESTS)
+    assert "3 passed" in output_of_pytest(tmp_path)
+
+
+@pytest.mark.thorough
+def test_the_guides_test_passes_twice_although_an_empty_store_is_invalid(tmp_path: Path) -> None:
+    with_required_field = PROGRAMS["web-settings"].replace('greeting: str = "Hello"', "greeting: str")
+    assert with_required_field != PROGRAMS["web-settings"]
+    (tmp_path / "website.py").write_text(with_required_field)
+    (tmp_path / "test_first.py").write_text(PROGRAMS["settings-test"])
+    (tmp_path / "test_second.py").write_text(PROGRAMS["settings-test"].replace("Welcome", "Goodbye"))
+    assert "2 passed" in output_of_pytest(tmp_path)
 
 
 def has_ended(process_id: int) -> bool:

@@ -20,15 +20,15 @@ from pydantic_settings import BaseSettings, NoDecode
 class Rule(Enum):
     """The differences from pydantic-settings. Each value is a quote from the reference."""
 
-    SLASH = "``/`` and ``__`` nest"
-    CASE = "even with ``case_sensitive``"
+    SLASH = "`/` and `__` nest"
+    CASE = "even with `case_sensitive`"
     DELIMITER_IN_NAME = "A field's name may contain the delimiter"
-    OPTIONAL_PREFIX = "``env_prefix`` is optional"
+    OPTIONAL_PREFIX = "`env_prefix` is optional"
     DICT_CASE = "The names in a dict keep their case"
     DEFAULT_MODEL = "the rest of a default model stays"
     SPELLING = "there are more spellings"
-    EMPTY = "an empty value is None if the field allows that"
-    UNION = "``Any`` and unions get JSON"
+    EMPTY = "an empty value is `None` if the field allows that"
+    UNION = "`Any` and unions get JSON"
 
 
 class Mode(Enum):

@@ -7,8 +7,8 @@ import pytest
 from pydantic import ValidationError
 from pydantic_settings import SettingsError
 
-from minicloud import Client
 from minicloud.client.settings.binding.faults import explain
+from tests.support import document
 from tests.unit.client.settings.models import converted
 from tests.unit.client.settings.random_classes import Case, Rule
 
@@ -69,4 +69,4 @@ def test_many_random_classes_get_what_their_library_reads(batch: int, env_file: 
 
 @pytest.mark.parametrize("rule", Rule)
 def test_the_reference_states_each_difference_that_is_allowed(rule: Rule) -> None:
-    assert rule.value in " ".join(Client.settings.__doc__.split())
+    assert rule.value in document.read("docs/settings-reference.md")
