@@ -19,6 +19,10 @@ if TYPE_CHECKING:
 _HEADING_OR_CODE = re.compile(r"^(?P<fence>`{3,}).*?^(?P=fence)|^(?P<heading>#{1,6}) ", re.DOTALL | re.MULTILINE)
 """Code blocks are matched only to skip them, because a comment in them looks like a heading."""
 
+_CONTENTS_LINE = re.compile(r"^ *- (?:\[[^]\n]*\]\(#[^)\n]*\)[:, ]*)+\r?$", re.MULTILINE)
+"""A list item that has only links within its page. A table of contents repeats the headings, so it
+would be found next to each of them."""
+
 _GZIP_FORMAT = 16 + zlib.MAX_WBITS
 """The value of ``wbits`` with which zlib writes gzip's header and trailer."""
 
@@ -78,7 +82,7 @@ def _sections(parser: MarkdownIt, name: str, title: str, text: str, *, is_refere
     """Yield the sections of a page. Each is parsed only when its turn comes."""
     anchors = Anchors()
     for source in _split_at_headings(without_html(text)):
-        tokens = parser.parse(source)
+        tokens = parser.parse(_CONTENTS_LINE.sub("", source))
         blocks = [
             plain_text(token.children or []) if token.type == "inline" else token.content
             for token in tokens

@@ -46,6 +46,13 @@ def test_a_section_has_its_words_without_markup(newline):
     ]
 
 
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_a_table_of_contents_is_left_out(newline):
+    text = "# A\n\nIntro.\n\n- [B](#b)\n  - [C](#c): [D](#d), [E](#e)\n- [B](#b) has words\n- [F](f.md)\n"
+    [section] = sections_of(SearchIndex({"a.md": text.replace("\n", newline)}, {"a.md": "A"}, []))
+    assert section["text"] == "Intro. B has words F"
+
+
 def test_a_section_lists_the_names_that_its_tables_explain():
     text = """\
 # Errors
