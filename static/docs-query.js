@@ -11,6 +11,7 @@ import { isStopWord, stemOf, wordsOf } from "./docs-words.js";
 /**
  * @typedef {object} Query
  * @property {Term[]} terms
+ * @property {string} spelling The query in its own case, which tells `auth_token` from `AUTH_TOKEN`.
  * @property {string} phrase The whole query, as `phraseOf` returns it.
  * @property {RegExp} whole Finds the phrase, but not within a longer word or name.
  * @property {RegExp} begun Also finds the phrase if its last word is unfinished.
@@ -39,6 +40,7 @@ export function parseQuery(typed, stems) {
   const end = /\w$/.test(phrase) ? "(?![\\w-]|\\.\\w)" : "";
   return {
     terms,
+    spelling: typed.trim(),
     phrase,
     whole: new RegExp(start + literal + end, "i"),
     begun: new RegExp(start + literal, "i"),

@@ -43,6 +43,7 @@ const EXACT_MATCHES = [
   ({ names }, { whole }) => names.some((name) => whole.test(name)),
   ({ heading }, { begun }) => begun.test(heading),
   ({ names }, { phrase }) => names.some((name) => phraseOf(name) === phrase),
+  ({ names }, { spelling }) => names.includes(spelling),
   ({ heading }, { whole }) => whole.test(heading),
   ({ heading }, { phrase }) => phraseOf(heading) === phrase,
 ];

@@ -74,6 +74,13 @@ RULES = {
         "`data_dir`",
         [section("B", "data_dir data_dir"), section("A", "data_dir", names=["data_dir"], is_reference=True)],
     ),
+    "a name in the same case beats one in another": (
+        "auth_token",
+        [
+            section("B", "AUTH_TOKEN", names=["AUTH_TOKEN"]),
+            section("A", "auth_token", names=["auth_token"], is_reference=True),
+        ],
+    ),
     "a class beats its methods": (
         "LockLost",
         [section("LockLost.key", "LockLost"), section("class LockLost", is_reference=True)],
