@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 EVERYDAY_METHODS = (
@@ -44,33 +44,23 @@ class NamesItsMethods:
 def names_its_keywords(method: _Method) -> _Method:
     """Decorate a method, so that the error for an unknown keyword names the right ones.
 
-    A coroutine method stays one, so that mocks recognize it. It raises the error when it is
-    awaited.
+    Do not use it for a coroutine method. A plain wrapper would hide from mocks that the method is
+    one, and an asynchronous wrapper would delay the error until the call is awaited.
     """
     signature = inspect.signature(method)
     names = [f"*{name}" if each.kind is each.VAR_POSITIONAL else name for name, each in signature.parameters.items()]
     known = frozenset(names)
 
-    def check(keywords: Iterable[str]) -> None:
-        for name in keywords:
-            if name not in known:
-                problem = f"{method.__qualname__}() got an unexpected keyword argument {name!r}"
-                raise TypeError(f"{problem}. It takes {', '.join(names[1:])}")
-
-    def call(*arguments: Any, **options: Any) -> Any:
+    @functools.wraps(method)
+    def checked(*arguments: Any, **options: Any) -> Any:
         try:
-            check(tuple(options))
+            for name in options:
+                if name not in known:
+                    problem = f"{method.__qualname__}() got an unexpected keyword argument {name!r}"
+                    raise TypeError(f"{problem}. It takes {', '.join(names[1:])}")
             return method(*arguments, **options)
         finally:
             del arguments, options  # An error report shows a frame's variables, even a token.
 
-    async def call_and_await(*arguments: Any, **options: Any) -> Any:
-        try:
-            check(tuple(options))
-            return await method(*arguments, **options)
-        finally:
-            del arguments, options
-
-    checked = functools.wraps(method)(call_and_await if inspect.iscoroutinefunction(method) else call)
     vars(checked)["__signature__"] = signature  # ``getfullargspec`` ignores ``__wrapped__``.
     return cast(_Method, checked)

@@ -48,14 +48,25 @@ def test_an_unknown_keyword_names_the_right_ones(kind):
     assert "timeout_s" in inspect.getfullargspec(kind.lock).kwonlyargs
 
 
-@pytest.mark.parametrize("kind", CLIENTS)
-def test_put_and_settings_name_their_keywords(kind):
+def test_the_blocking_put_names_its_keywords():
     with pytest.raises(TypeError, match=r"'ex'\. It takes key, value, ttl, if_revision"):
-        kind(SERVER).put("k", "v", ex=5).send(None)
+        Client(SERVER).put("k", "v", ex=5)
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_wrong_put_raises_at_the_call_even_if_nobody_awaits_it(kind):
+    with pytest.raises(TypeError, match="positional"):
+        kind(SERVER).put("k", "v", 30)
+    with pytest.raises(TypeError, match="'ex'"):
+        kind(SERVER).put("k", "v", ex=5)
+    assert inspect.iscoroutinefunction(kind.put) == (kind is not Client)
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_settings_names_its_keywords(kind):
     for keyword in ("prefix", "prefixes"):
         with pytest.raises(TypeError, match=rf"'{keyword}'\. It takes model, \*prefixes, may_be_empty"):
             kind(SERVER).settings(Shop, **{keyword: "shop/"})
-    assert inspect.iscoroutinefunction(kind.put) == (kind is not Client)
 
 
 def test_the_package_lists_its_exports():
