@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from minicloud.service.runtime import memory_limit as module
-from minicloud.service.runtime.memory_limit import memory_limit
+from minicloud.service.runtime.memory_limit import has_address_limit, memory_limit
 
 MACHINE = 8 * 2**30
 NO_LIMIT = "9223372036854771712\n"
@@ -69,3 +69,6 @@ def test_the_soft_limits_of_the_process_count(tmp_path, monkeypatch, name, unuse
     limited = getattr(resource, name)
     monkeypatch.setattr(resource, "getrlimit", lambda kind: (2**28 if kind == limited else endless, endless))
     assert memory_limit(tmp_path) == 2**28 - unused
+    assert has_address_limit()
+    monkeypatch.setattr(resource, "getrlimit", lambda kind: (endless, endless))
+    assert not has_address_limit()

@@ -1,6 +1,8 @@
 """What a forked child makes of the keys that it finds at its first use of the settings."""
 
+from dataclasses import dataclass, field
 from pathlib import Path
+from secrets import token_hex
 
 import pytest
 
@@ -85,3 +87,16 @@ def test_a_child_that_is_forked_during_a_typo_lacks_nothing_while_it_lasts(writt
     child.take(keys(TYPO, 5, written_at))
     child.take(keys("9o", 6))
     assert seen_by(child) == (1, may_lack)
+
+
+def test_a_child_keeps_the_random_default_of_its_parent() -> None:
+    @dataclass
+    class Signed:
+        port: int
+        signing_key: str = field(default_factory=token_hex)
+
+    parent = LastGoodSettings(type_of_model(Signed), ["a/"], [])
+    parent.take(keys(1, 1))
+    child = parent.for_child()
+    child.take(keys(2, 2))
+    assert child.status.settings == Signed(2, parent.status.settings.signing_key)

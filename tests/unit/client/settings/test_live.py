@@ -10,7 +10,7 @@ import pytest
 from minicloud.client import ClientClosed, InvalidSettings, Unauthorized, Unavailable
 from minicloud.client.settings.following import RETRY_EVERY_S
 from minicloud.client.settings.last_good import LastGoodSettings
-from minicloud.client.settings.records import MAX_REASON_CHARACTERS, MAX_RECORD_NAMES, RECORD_EVERY_S
+from minicloud.client.settings.records import MAX_REASON_CHARACTERS, MAX_RECORD_NAMES, RECORD_EVERY_S, RECORD_TTL_S
 from minicloud.client.settings.reporting import QUICK_FOR_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER
@@ -435,6 +435,17 @@ def test_no_heartbeat_confirms_a_change_that_could_not_be_read(network: Network,
     revision = network.result(program.writer.put("a/port", "2")).revision
     network.pass_time(3)
     assert program.records()[0]["checked_revision"] < revision
+
+
+def test_a_quiet_program_renews_its_record_before_it_expires(network: Network, program: Program) -> None:
+    program.start(service="shop")
+    network.pass_time(0.2)
+    (first,) = network.result(program.writer.page(RECORDS)).items
+    for _ in range(33):  # Large steps keep the test quick.
+        network.advance(RECORD_TTL_S / 30)
+    (last,) = network.result(program.writer.page(RECORDS)).items
+    assert last.create_revision == first.create_revision
+    assert last.expires_in_s > RECORD_TTL_S / 2
 
 
 def test_closing_the_client_deletes_the_record(network: Network, program: Program, caplog) -> None:
