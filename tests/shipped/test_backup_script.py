@@ -1,6 +1,8 @@
 """``configs/backup.sh``, with the real ``age`` and a stand-in for ``cloudctl`` that fails on request."""
 
 import json
+import os
+import re
 import shutil
 import stat
 import subprocess
@@ -28,6 +30,8 @@ METRIC = "minicloud_backup_last_success_timestamp_seconds"
 KEYS_METRIC = "minicloud_backup_permanent_keys"
 REAL_BACKUP = TOP / "tests/releases/kept/0.15/backup.ndjson"
 PLAIN_TEXT = b"hunter2\n"
+A_KEY = b'"expires_in":null\n'
+WITH_A_KEY = """echo '"expires_in":null'"""
 EARLIER = b"the earlier backup"
 
 
@@ -45,28 +49,39 @@ def machine(tmp_path: Path) -> Path:
 
 
 def back_up(
-    machine: Path, *further: str, ending: str = "", public_key: str = "backup.pub", client: str = "backup-client"
+    machine: Path,
+    *further: str,
+    ending: str = "",
+    public_key: str = "backup.pub",
+    client: str = "backup-client",
+    file: str = FILE,
 ) -> int:
     """Run the script, and return its status. ``cloudctl`` prints a password, and then runs ``ending``."""
     cloudctl = machine / "bin/cloudctl"
     cloudctl.write_text(f"#!/bin/sh\necho hunter2\n{ending}\n")
     cloudctl.chmod(0o755)
-    command = ["bash", machine / "bin/minicloud-backup", client, public_key, FILE, *further]
+    command = ["bash", machine / "bin/minicloud-backup", client, public_key, file, *further]
     done = subprocess.run(command, cwd=machine, capture_output=True, check=False)
     (machine / "stderr").write_bytes(done.stderr)
     return done.returncode
 
 
 def backups_in(machine: Path) -> list[bytes]:
-    return [path.read_bytes() for path in (machine / FILE).parent.iterdir()]
+    """Return the content of all files in the backups' folder, except for the script's two hidden records."""
+    paths = (machine / FILE).parent.iterdir()
+    return [path.read_bytes() for path in paths if not re.fullmatch(r"\.minicloud-backup-\d+(\.empty)?", path.name)]
+
+
+def decrypted(machine: Path, file: Path | str) -> bytes:
+    return subprocess.check_output(["age", "--decrypt", "--identity", "backup.key", file], cwd=machine)
 
 
 def test_a_backup_is_private_and_only_the_key_decrypts_it(machine: Path) -> None:
-    assert back_up(machine) == 0
+    assert back_up(machine, ending=WITH_A_KEY) == 0
     (encrypted,) = backups_in(machine)
     assert PLAIN_TEXT not in encrypted
     assert stat.S_IMODE((machine / FILE).stat().st_mode) == 0o600
-    assert subprocess.check_output(["age", "--decrypt", "--identity", "backup.key", FILE], cwd=machine) == PLAIN_TEXT
+    assert decrypted(machine, FILE) == PLAIN_TEXT + A_KEY
 
 
 @pytest.mark.parametrize("ending", ["exit 5", "kill -KILL $$", "kill -TERM $PPID"])
@@ -130,17 +145,16 @@ def test_a_failed_backup_records_0_at_first_and_later_keeps_the_last_time(machin
 
 
 def test_a_metrics_file_that_cannot_be_written_is_an_error_but_costs_no_backup(machine: Path) -> None:
-    assert back_up(machine, "missing/backup.prom") == 1
+    assert back_up(machine, "missing/backup.prom", ending=WITH_A_KEY) == 1
     (encrypted,) = backups_in(machine)
     assert encrypted.startswith(b"age-encryption.org/")
 
 
-def warns_of(machine: Path, content: bytes, *further: str) -> bool:
+def warns_of(machine: Path, content: bytes, *further: str, file: str = FILE) -> bool:
     """Make a backup with this content, and return whether the script has warned."""
     (machine / "content").write_bytes(content)
-    assert back_up(machine, *further, ending="cat content") == 0
-    decrypted = subprocess.check_output(["age", "--decrypt", "--identity", "backup.key", FILE], cwd=machine)
-    assert decrypted == PLAIN_TEXT + content
+    assert back_up(machine, *further, ending="cat content", file=file) == 0
+    assert decrypted(machine, file) == PLAIN_TEXT + content
     return "no permanent keys" in (machine / "stderr").read_text()
 
 
@@ -148,6 +162,7 @@ def warns_of(machine: Path, content: bytes, *further: str) -> bool:
 @pytest.mark.parametrize("further", [(), (METRICS,)], ids=["without metrics", "with metrics"])
 def test_the_script_warns_and_keeps_the_file_if_the_permanent_keys_vanish(machine: Path, further: tuple) -> None:
     locks = b'{"key":"a","expires_in":"9s","lock":true}\n{"key":"b","expires_in":null,"lease":3}\n'
+    (machine / FILE).unlink()
     for content in (locks, b"", REAL_BACKUP.read_bytes()):
         assert not warns_of(machine, content, *further)
     good = (machine / FILE).read_bytes()
@@ -156,6 +171,86 @@ def test_the_script_warns_and_keeps_the_file_if_the_permanent_keys_vanish(machin
     assert not warns_of(machine, locks, *further)
     (kept,) = machine.glob(f"{FILE}.kept-*")
     assert (kept.read_bytes(), stat.S_IMODE(kept.stat().st_mode)) == (good, 0o600)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("further", [(), (METRICS,)], ids=["without metrics", "with metrics"])
+def test_each_good_file_is_kept_once_and_an_empty_cluster_collects_nothing(machine: Path, further: tuple) -> None:
+    def week(content: bytes) -> list[bool]:
+        return [warns_of(machine, content, *further, file=file) for file in (FILE, "my backups/Tue -n.age")]
+
+    folder = (machine / FILE).parent
+    for _ in range(2):
+        assert week(A_KEY) == [False, False]
+        assert not list(folder.glob(".*.empty"))
+        assert week(b"") == [True, True]
+        names = set(folder.iterdir())
+        assert week(b"") == [False, False]
+        assert set(folder.iterdir()) == names
+    assert [decrypted(machine, kept) for kept in folder.glob("*.kept-*")] == [PLAIN_TEXT + A_KEY] * 4
+
+
+@pytest.mark.medium
+def test_a_file_that_the_script_does_not_know_as_empty_is_kept(machine: Path) -> None:
+    assert warns_of(machine, b"")
+    (machine / FILE).write_bytes(b"put back by the operator")
+    assert warns_of(machine, b"")
+    assert {kept.read_bytes() for kept in machine.glob(f"{FILE}.kept-*")} == {EARLIER, b"put back by the operator"}
+
+
+@pytest.mark.medium
+def test_the_list_of_empty_backups_forgets_deleted_files(machine: Path) -> None:
+    for file in ("1.age", "2.age"):
+        assert not warns_of(machine, b"", file=file)
+        (machine / file).unlink()
+    (listed,) = machine.glob(".*.empty")
+    assert [line.split()[-1] for line in listed.read_text().splitlines()] == ["2.age"]
+
+
+@pytest.mark.medium
+def test_our_own_links_are_followed(machine: Path) -> None:
+    (machine / "links").mkdir()
+    (machine / "links/relative").symlink_to(f"../{FILE}")
+    (machine / "absolute").symlink_to(machine / "links/relative")
+    assert warns_of(machine, b"", file="absolute")
+    assert decrypted(machine, FILE) == PLAIN_TEXT
+    assert [kept.read_bytes() for kept in machine.glob(f"{FILE}.kept-*")] == [EARLIER]
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("target", ["link", "bin", "unmounted/Mon.age"])
+def test_a_link_that_leads_to_no_file_is_an_error(machine: Path, target: str) -> None:
+    (machine / "link").symlink_to(target)
+    assert back_up(machine, file="link") == 1
+    assert (machine / "link").readlink() == Path(target)
+
+
+def stand_in(machine: Path, program: str, script: str) -> None:
+    (machine / "bin" / program).write_text(f"#!/bin/sh\n{script}\n")
+    (machine / "bin" / program).chmod(0o755)
+
+
+@pytest.mark.medium
+def test_the_link_of_another_user_is_replaced_with_a_warning(machine: Path) -> None:
+    (machine / "link").symlink_to(FILE)
+    if os.geteuid() == 0:
+        os.lchown(machine / "link", 65534, -1)
+    else:
+        stand_in(machine, "stat", "echo 0")
+    assert not warns_of(machine, A_KEY, file="link")
+    assert (machine / FILE).read_bytes() == EARLIER
+    assert "belongs to another user" in (machine / "stderr").read_text()
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(
+    ("error", "status"), [("Invalid argument", 0), ("Operation not supported", 0), ("Input/output error", 1)]
+)
+def test_a_share_need_not_be_able_to_sync_a_folder(machine: Path, error: str, status: int) -> None:
+    stand_in(machine, "sync", f'if [ -d "$1" ]; then echo "sync: $1: {error}" >&2; exit 1; fi')
+    assert back_up(machine, METRICS, ending=WITH_A_KEY) == status
+    assert (time_in((machine / METRICS).read_text()) > 0) == (status == 0)
+    assert (error in (machine / "stderr").read_text()) == (status == 1)
 
 
 @pytest.mark.thorough
@@ -189,6 +284,9 @@ def test_the_script_works_with_the_tools_of_busybox(machine: Path, further: tupl
     assert not warns_of(machine, REAL_BACKUP.read_bytes(), *further)
     assert (machine / "stderr").read_text() == ""
     assert warns_of(machine, b"", *further)
+    (machine / "link").symlink_to(FILE)
+    assert not warns_of(machine, b"", *further, file="link")
+    assert (machine / "link").is_symlink()
     assert len(backups_in(machine)) == 2
 
 
@@ -205,7 +303,7 @@ def test_the_hidden_file_has_the_name_that_0_17_gave_it(machine: Path, client: s
     (machine / "a client").mkdir()
     (machine / "link").symlink_to("a client")
     client = client.format(machine)
-    assert back_up(machine, client=client, ending="""echo '"expires_in":null'""") == 0
+    assert back_up(machine, client=client, ending=WITH_A_KEY) == 0
     checksum = subprocess.check_output(["cksum"], input=f"{(machine / client).resolve()}\n", text=True).split()[0]
     assert (machine / FILE).with_name(f".minicloud-backup-{checksum}").exists()
 
