@@ -16,7 +16,7 @@ from ruamel.yaml import YAML
 
 from minicloud.cli.formats.import_files import KeyFile, Purpose
 from minicloud.cli.formats.settings_files import Setting, dump, warnings
-from minicloud.parsing.text import TextFile
+from minicloud.parsing.text import BadInput, TextFile
 from tests.support.scripted_servers import Network, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
@@ -72,6 +72,24 @@ def test_random_keys_are_read_as_they_were(form: str) -> None:
 def test_keys_that_look_like_something_else_are_read_as_they_were(form: str, names: list[str]) -> None:
     values = dict.fromkeys(names, b"1")
     assert as_apply_reads(dump(form, settings(values))) == values
+
+
+GATEWAY_HEADER = {"cluster_id": "11", "member_id": "12", "revision": "7", "raft_term": "2"}
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize(
+    "export",
+    [
+        {"header": GATEWAY_HEADER, "kvs": [{"key": "YQ==", "value": "MQ==", "version": "3"}], "count": "1"},
+        {"header": GATEWAY_HEADER},
+        {"header": {"revision": 7}},
+    ],
+    ids=["gateway", "gateway without keys", "etcdctl without keys"],
+)
+def test_a_response_of_etcd_is_not_taken_for_settings(export: dict, indent: int | None) -> None:
+    with pytest.raises(BadInput, match="export"):
+        as_apply_reads(json.dumps(export, indent=indent).encode())
 
 
 def test_yaml_holds_any_value() -> None:
