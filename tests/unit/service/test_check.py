@@ -156,3 +156,13 @@ def test_a_loopback_address_only_for_http_gets_a_warning(more: str, is_warned: b
     Path("node.yaml").write_text(f"{config}raft_addr: 192.0.2.1:9011\nraft_listen_addr: 127.0.0.1:9011\n{more}")
     status, messages = check()
     assert (status, "advertise_addr is a loopback address" in messages) == (0, is_warned)
+
+
+@pytest.mark.skipif(sys.platform == "darwin", reason="macOS has only one loopback address")
+@pytest.mark.parametrize(("other_ip", "count"), [("127.0.1.1", 1), ("192.0.2.1", 0)])
+def test_the_addresses_that_http_would_leave_out_are_named(other_ip: str, count: int) -> None:
+    Path("node.yaml").write_text("node_id: node1\nlisten_addr: localhost:9001\n")
+    with patch("minicloud.service.check.look_up", return_value=["127.0.0.1", other_ip]):
+        status, messages = check()
+    assert (status, messages.count("HTTP is served only on 127.0.0.1")) == (0, count)
+    assert "0.0.0.0" not in messages, "a node for this machine must not be opened to others"

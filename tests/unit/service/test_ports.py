@@ -21,7 +21,7 @@ from minicloud.common.addresses import Address
 from minicloud.config.settings import TlsSettings
 from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.service import ports
-from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort, LateFactory, bind, result_now
+from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort, LateFactory, bind, look_up, result_now
 from minicloud.service.tls.https import HttpsConnections, server_tls
 from tests.support.certificates import Authority
 from tests.support.ports import free_ports
@@ -82,7 +82,7 @@ def test_a_late_factory_passes_connections_to_its_target_until_the_port_closes()
 )
 def test_an_address_that_cannot_be_bound_is_rejected_with_the_reason(number: int, expected: str) -> None:
     with pytest.raises(CannotBind) as caught:
-        next(bind(HERE, failing_with(number)))
+        next(bind(HERE, [HERE.host], failing_with(number)))
     assert str(caught.value) == expected
 
 
@@ -94,7 +94,7 @@ def test_a_port_that_windows_has_reserved_is_explained() -> None:
         raise CannotListenError(ip, HERE.port, denied)
 
     with pytest.raises(CannotBind, match=r"9001 is reserved by Windows for Hyper-V.*excludedportrange"):
-        next(bind(HERE, listen))
+        next(bind(HERE, [HERE.host], listen))
 
 
 def test_a_host_name_is_bound_to_its_first_local_address(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,7 +106,7 @@ def test_a_host_name_is_bound_to_its_first_local_address(monkeypatch: pytest.Mon
         tried.append(ip)
         return failing_with(errno.EADDRNOTAVAIL)(ip) if ip == "fd00::1" else f"port on {ip}"
 
-    assert next(bind(Address("node1", 9), listen)) == "port on 10.0.0.7"
+    assert next(bind(Address("node1", 9), look_up(Address("node1", 9)), listen)) == "port on 10.0.0.7"
     assert tried == ["fd00::1", "10.0.0.7"]
 
 
@@ -115,7 +115,7 @@ def test_a_host_name_that_others_cannot_reach_is_logged(monkeypatch: pytest.Monk
     found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.1.1", 9))]
     monkeypatch.setattr(ports.socket, "getaddrinfo", lambda *_, **__: found)
     with capturedLogs() as logged:
-        next(bind(Address(host, 9), lambda ip: f"port on {ip}"))
+        look_up(Address(host, 9))
     expected = "other machines cannot connect to node1:9: node1 resolves to the loopback address 127.0.1.1."
     assert [formatEvent(event).partition(" Use")[0] for event in logged] == count * [expected]
 
@@ -128,7 +128,7 @@ def test_an_unknown_host_name_is_rejected(monkeypatch: pytest.MonkeyPatch) -> No
     with pytest.raises(
         CannotBind, match="a known host name, but the lookup of node9 failed: Name or service not known"
     ):
-        next(bind(Address("node9", 9), failing_with(0)))
+        look_up(Address("node9", 9))
 
 
 @pytest.fixture(params=["HTTP", "HTTPS"])
@@ -147,6 +147,19 @@ async def test_the_http_port_listens_at_once_and_serves_once_it_has_a_site(tls: 
         with socket.create_connection((address.host, address.port), timeout=5):
             await until(lambda: site.taken, "the waiting connection is accepted")
     await port.close()
+
+
+@pytest.mark.skipif(sys.platform == "darwin", reason="macOS has only one loopback address")
+@pytest_twisted.ensureDeferred
+async def test_the_addresses_that_http_leaves_out_are_logged(monkeypatch: pytest.MonkeyPatch) -> None:
+    (number,) = free_ports(1)
+    monkeypatch.setattr(ports, "look_up", lambda addr: ["127.0.0.1", "192.0.2.1", "127.0.1.1"])
+    with capturedLogs() as logged:
+        port = HttpPort(reactor, Address("kv1", number), None)
+    await port.close()
+    (warning,) = (text for text in map(formatEvent, logged) if "listen_addr" in text)
+    assert "HTTP is served only on 127.0.0.1, and not on 127.0.1.1. " in warning
+    assert f"Write 127.0.0.1:{number} or 127.0.1.1:{number}, or 0.0.0.0:{number} for all" in warning
 
 
 async def _read(client: socket.socket) -> bytes:
