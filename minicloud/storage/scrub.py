@@ -86,12 +86,26 @@ class Scrubber:
                 offset += len(data)
                 yield
         except (Damaged, UnsupportedFormat):  # This process has written or read the format before.
-            if isinstance(file, Segment):
-                self._damaged_segments[file.path] = file
-            else:
-                self._snapshots.note_damage(file)
+            self.note_damage(file)
             return True
         return False
+
+    def check_ends(self) -> None:
+        """Find out whether the newest segment or the snapshot has lost its end. Opens no file.
+
+        Raises OSError if the snapshot cannot be inspected.
+        """
+        self._log.check_end()
+        snapshot = self._snapshots.newest
+        if snapshot is not None and not self._files.has(snapshot.path, snapshot.size):
+            self.note_damage(snapshot)
+
+    def note_damage(self, file: DurableSnapshot | Segment) -> None:
+        """Remember that a file is damaged, so that the node replaces it from memory."""
+        if isinstance(file, Segment):
+            self._damaged_segments[file.path] = file
+        else:
+            self._snapshots.note_damage(file)
 
     def _read(self, path: str, offset: int, length: int) -> bytes:
         try:

@@ -20,9 +20,11 @@ class Disk:
         self.sync_s = 0.0
         """Duration of a sync."""
         self.damaged_paths: set[str] = set()
-        """The files that :meth:`rot` has changed."""
+        """The files that :meth:`rot` or :meth:`overwrite` has changed."""
         self.has_hidden_damage = False
         """Whether a file was deleted or changed under the running process. The next may refuse to start."""
+        self.is_to_be_deleted = False
+        """Whether the operator deletes the data folder once its process has ended."""
         self.is_of_branch = False
         """Whether its folder has another history than the real cluster, see ``tests.sim.branches``."""
         self._operations_until_crash: int | None = None
@@ -45,6 +47,11 @@ class Disk:
         """Flip bits in a file, which the node may then report as damaged."""
         self.damaged_paths.add(path)
         self.files.flip(path, offset, mask)
+
+    def overwrite(self, path: str, content: bytes) -> None:
+        """Replace the content of a file in place, which the node may then report as damaged."""
+        self.damaged_paths.add(path)
+        self.files.overwrite(path, content)
 
     def heal(self) -> None:
         """End all faults."""
@@ -86,6 +93,9 @@ class Disk:
         self.files.before_step = None
         self._operations_until_crash = None
         self.has_hidden_damage = False
+        if self.is_to_be_deleted:
+            self.is_to_be_deleted = False
+            files = MemoryFiles()
         self.files = files
         files.before_step = self._before_step
 

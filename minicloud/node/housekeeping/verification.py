@@ -164,7 +164,11 @@ class Verifier:
         paths = self._storage.scrubber.damaged_paths()
         for path in paths:
             if path not in self.damaged_files:
-                _log.error("{path} is damaged, and will be replaced from memory; check the disk", path=path)
+                _log.error(
+                    "{path} is damaged, and will be replaced from memory; check the disk, "
+                    "and keep clean-up jobs and sync clients out of the data folder",
+                    path=path,
+                )
                 self._on_damage()
         for path in self.damaged_files:
             if path not in paths:

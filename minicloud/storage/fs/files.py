@@ -48,6 +48,9 @@ class AppendFile(Protocol):
         Returns False if the file was deleted or replaced. Raises OSError if the check fails.
         """
 
+    def byte_at(self, offset: int) -> bytes:
+        """Read back one byte. Returns ``b""`` if the file ends before ``offset``."""
+
     def close(self) -> None:
         """Close without syncing. Closing twice does nothing."""
 

@@ -180,6 +180,10 @@ class _RealAppendFile:
         # Windows does not allow an open file to be removed or moved, so no check is needed there.
         return os.name == "nt" or _is_there(self._path, lambda found: os.path.samestat(found, os.fstat(self._opened())))
 
+    def byte_at(self, offset: int) -> bytes:
+        os.lseek(self._opened(), offset, os.SEEK_SET)  # Windows has no pread
+        return os.read(self._descriptor, 1)
+
     def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
@@ -377,11 +381,11 @@ class RealFiles:
 
     def create(self, path: str) -> _RealAppendFile:
         """See Files."""
-        return _RealAppendFile(_descriptors.open(self._at(path), os.O_WRONLY | os.O_CREAT | os.O_TRUNC), self._at(path))
+        return _RealAppendFile(_descriptors.open(self._at(path), os.O_RDWR | os.O_CREAT | os.O_TRUNC), self._at(path))
 
     def open_append(self, path: str, *, insist: bool = False) -> _RealAppendFile:
         """See Files."""
-        opening = partial(_descriptors.open_or_wait, self._at(path), os.O_WRONLY)
+        opening = partial(_descriptors.open_or_wait, self._at(path), os.O_RDWR)
         return _RealAppendFile(when_released(opening) if insist else opening(), self._at(path))
 
     def open_read(self, path: str) -> _RealReadFile:

@@ -51,6 +51,7 @@ class _TimedAppendFile:
         self.sync = stopwatch.timed(file.sync)
         self.truncate = stopwatch.timed(file.truncate)
         self.is_in_place = stopwatch.timed(file.is_in_place)
+        self.byte_at = stopwatch.timed(file.byte_at)
         self.close = stopwatch.timed(file.close)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from minicloud.raft.entries import Entry
 from minicloud.storage.errors import DiskUnavailable
@@ -89,6 +89,8 @@ class Log:
         """The content of the newest segment, if :meth:`resume` has found that this segment must not
         be written to. The next append then starts a new segment.
         """
+        self.on_damage: Callable[[Segment], None] = lambda segment: None
+        """Called with a segment that has lost records, see :meth:`check_end`."""
 
     # At the start
 
@@ -171,6 +173,22 @@ class Log:
             return self._segments[-1].path
         return next((each.path for each in self._segments if not self._files.has(each.path, each.size)), "")
 
+    def check_end(self) -> None:
+        """Call ``on_damage`` if the last synced record of the newest segment is gone.
+
+        The file's size does not show that. An older copy has the same size, because space is
+        preallocated, and a file that was emptied regains its size with the next write. Both have
+        zeros in place of the record, whereas headers and entries are JSON, and never end in a zero.
+        """
+        if self._file is None:
+            return
+        try:
+            last_byte = self._file.byte_at(self.durable_bytes - 1)
+        except OSError:
+            return  # A failed read says nothing about the content.
+        if last_byte in (b"", b"\0"):
+            self.on_damage(self._segments[-1])
+
     def holds(self, index: int, term: int) -> bool:
         """Return whether the log has, or had before compaction, an entry with that index
         and term.
@@ -225,8 +243,8 @@ class Log:
                     raise
         except DiskUnavailable:
             self._file.truncate(newest.size)
-            self._file.sync()  # otherwise, a power loss might bring back data that we report as not written
-            self._synced = self._zeroed = newest.size
+            self._sync_file()  # otherwise, a power loss might bring back data that we report as not written
+            self._zeroed = newest.size
             raise
 
     def _note(self, entries: Sequence[Entry]) -> None:
@@ -245,12 +263,18 @@ class Log:
         newest = self._segments[-1]
         if newest.size == self._synced:
             return
-        assert self._file is not None
-        self._file.sync()
-        self._synced = newest.size
+        self._sync_file()
         if newest.size >= self._segment_bytes:
             with contextlib.suppress(DiskUnavailable):  # keep using this segment until a new one fits on the disk
                 self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
+
+    def _sync_file(self) -> None:
+        assert self._file is not None
+        self._file.sync()
+        # Check the previous sync's last byte before ``_synced`` moves on. If the file was cut, the
+        # records of this sync are intact, and only the bytes before them are zeros.
+        self.check_end()
+        self._synced = self._segments[-1].size
 
     def begin_segment(self) -> None:
         """Start a new segment, unless the newest has no entries. Raises DiskUnavailable: nothing
@@ -337,6 +361,7 @@ class Log:
         return Segment(number, len(data), header.next_index)
 
     def _begin(self, new: Segment) -> None:
+        self.check_end()  # The last chance, because only the newest segment is checked.
         publish(self._files, new.path)
         self._closed_content = None
         self._segments.append(new)

@@ -21,12 +21,16 @@ if TYPE_CHECKING:
 
 NOTICED_AT_START = "a starting node notices damage"
 DELETION_NOTICED = "a node without its files acknowledges nothing"
+CUT_NOTICED = "a healthy node could start again"
 ROT_NOTICED = "verification finds damage"
 
 NOTICE_S = 1.0
 """For how long a node may acknowledge writes after a deletion, according to the manual."""
 
 LOOK_S = 0.05
+
+COPY_AGE_S = 0.3
+"""How old the copy of a file is when it overwrites that file."""
 
 HEADER_BYTES = 24
 """No fault changes the beginning of a file. With another version number there, the file is not
@@ -220,8 +224,92 @@ def rotten_file(run: Run, fault: Fault) -> Undo:
     return None
 
 
-FILE_FAULTS = {
-    function.__name__: function
-    for function in (changed_file, truncated_file, missing_file, outdated_file, deleted_file, rotten_file)
-}
-"""By name. Seeds depend on the order."""
+def emptied_file(run: Run, fault: Fault) -> Undo:
+    """Empty any file of a running node, as logrotate's ``copytruncate`` does."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    paths = [*_needed_files(process), *_checked_paths(process) * 2]
+    _overwrite(run, process, Random(fault.amount).choice(paths), b"")
+    return None
+
+
+def cut_file(run: Run, fault: Fault) -> Undo:
+    """Cut the newest segment or the snapshot of a running node."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    random = Random(fault.amount)
+    path = random.choice(_checked_paths(process))
+    _overwrite(run, process, path, process.disk.files.content(path)[: random.randrange(_needed_files(process)[path])])
+    return None
+
+
+def overwritten_file(run: Run, fault: Fault) -> Undo:
+    """Copy the newest segment of a running node, and soon write that copy over the segment, as ``cp`` does."""
+    process = target_of(run, fault)
+    if not _may_damage(run, process):
+        return not_injected
+    path = _newest_segment(process)
+    content = process.disk.files.content(path)
+
+    def put_back() -> None:
+        if process.is_up and _may_damage(run, process) and path == _newest_segment(process):
+            _overwrite(run, process, path, content)
+
+    run.world.clock.call_in(min(COPY_AGE_S, fault.for_s), put_back)
+    return None
+
+
+def _checked_paths(process: Process) -> list[str]:
+    """Return the files whose ends a running node checks."""
+    snapshot = process.storage.snapshot
+    return [_newest_segment(process)] + ([] if snapshot is None else [snapshot_path(snapshot)])
+
+
+def _overwrite(run: Run, process: Process, path: str, content: bytes) -> None:
+    """Damage a file in place. After a second, the node must report trouble, or be able to start again. Then restart it."""
+    world = run.world
+    disk = process.disk
+    world.note("has lost the end of", process.node_id, path)
+    disk.overwrite(path, content)
+    disk.has_hidden_damage = True
+    # A node may take a log without its end for a whole one, as the manual says. So until the repair, the operator lets no
+    # process start on this folder.
+    disk.is_to_be_deleted = path == _newest_segment(process)
+    run.lose_data(process.node_id)
+
+    def look(running_s: float) -> None:
+        if not process.is_up or process.failure is not None:
+            return
+        status = process.node.status()
+        if status.problem_code == "data_lost":
+            run.restart(process.node_id)
+        elif running_s < NOTICE_S or status.problem_code or status.damaged_files:
+            world.clock.call_in(LOOK_S, look, running_s + (0.0 if process.is_held else LOOK_S))
+        else:
+            _check_could_start(run, process, path)
+            world.reached.add("repaired files")
+            disk.is_to_be_deleted = False
+            run.restart(process.node_id)
+
+    world.clock.call_in(LOOK_S, look, 0.0)
+
+
+def _check_could_start(run: Run, process: Process, path: str) -> None:
+    world = run.world
+    said = f"{process.name} reports no trouble after the damage of {path}"
+    try:
+        opened = Storage.open(process.disk.files.clone(), node_id=process.node_id, new_instance_id=world.new_id)
+    except Damaged as error:
+        world.violated(CUT_NOTICED, f"{said}, but would not start: {error}")
+        return
+    if (has := _stored_in(opened)) != (had := _stored_in(process.storage)):
+        world.violated(CUT_NOTICED, f"{said}. It has {had}, but would start with {has}")
+
+
+DAMAGING_KINDS = (changed_file, truncated_file, missing_file, outdated_file, deleted_file, rotten_file)
+CUTTING_KINDS = (emptied_file, cut_file, overwritten_file)
+"""Seeds depend on the order within each group."""
+
+FILE_FAULTS = {function.__name__: function for function in (*DAMAGING_KINDS, *CUTTING_KINDS)}

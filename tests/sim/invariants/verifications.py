@@ -20,7 +20,9 @@ class Verifications:
         self._by_index: dict[int, list[Observed]] = {}
 
     def after(self, process: Process) -> None:
-        results = process.node._driver.verifier.results
+        verifier = process.node._driver.verifier
+        _check_reported(process, verifier.damaged_files)
+        results = verifier.results
         if not results or results[-1] is process.seen.get("verification"):
             return
         result = process.seen["verification"] = results[-1]
@@ -31,5 +33,9 @@ class Verifications:
             process.world.reached.add("hashes compared")
         for finding in replicas.findings(nodes):
             raise Violation("verification finds no difference", finding.text)
-        if intact := set(result.damaged_files) - process.disk.damaged_paths:
-            raise Violation("verification finds only real damage", f"{process.name} reports {sorted(intact)}")
+        _check_reported(process, result.damaged_files)
+
+
+def _check_reported(process: Process, paths: list[str]) -> None:
+    if paths and (intact := set(paths) - process.disk.damaged_paths):
+        raise Violation("verification finds only real damage", f"{process.name} reports {sorted(intact)}")

@@ -9,6 +9,7 @@ from minicloud.storage.errors import Damaged
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.scrub import Scrubber
 from minicloud.storage.storage import Storage
+from minicloud.storage.wal.log import Log
 from tests.sim.planted.patcher import Patcher, bug
 from tests.support.memory_files import MemoryFiles
 
@@ -52,3 +53,20 @@ def folder_not_checked(patcher: Patcher) -> None:
 @bug("A verification does not read the files.", needs_kind="rotten_file")
 def files_not_read_again(patcher: Patcher) -> None:
     patcher.set(Scrubber, "check", lambda scrubber, file: iter(()))
+
+
+@bug("A running node does not read back the end of its log.", needs_kind="overwritten_file")
+def end_of_the_log_not_read_back(patcher: Patcher) -> None:
+    patcher.set(Log, "check_end", lambda log: None)
+
+
+@bug(
+    "Only the periodic check reads back the end of the log, when later writes hide the damage.",
+    needs_kind="emptied_file",
+)
+def sync_does_not_read_back(patcher: Patcher) -> None:
+    def sync_file(log):
+        log._file.sync()
+        log._synced = log._segments[-1].size
+
+    patcher.set(Log, "_sync_file", sync_file)

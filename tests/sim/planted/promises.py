@@ -35,6 +35,7 @@ class NotSimulated:
 MODEL = "stores match the model"
 EVERY_CHANGE = "watchers see every change once and in order"
 DAMAGE = "a starting node notices damage"
+RESTART = "a healthy node could start again"
 STAYS_OUT = "a leftover of a drill stays out"
 
 PROMISES: dict[str, list[Simulated | NotSimulated]] = {
@@ -183,7 +184,9 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("missing files", check=DAMAGE, bug="incomplete_folder_counts_as_new"),
         Simulated("outdated files", check=DAMAGE, bug="outdated_vote_is_accepted"),
     ],
-    "Deleted files are noticed": [
+    "Deleted and truncated files are noticed": [
+        Simulated("an emptied log", check=RESTART, bug="sync_does_not_read_back"),
+        Simulated("an older copy of the log", check=RESTART, bug="end_of_the_log_not_read_back"),
         Simulated("within a second", check="a node without its files acknowledges nothing", bug="folder_not_checked"),
         Simulated(
             "the snapshot and the log are checked", check="verification finds damage", bug="files_not_read_again"

@@ -138,6 +138,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "outdated_vote_is_accepted": (83, "a starting node notices damage"),
     "folder_not_checked": (128, "a node without its files acknowledges nothing"),
     "files_not_read_again": (69, "verification finds damage"),
+    "end_of_the_log_not_read_back": (54, "a healthy node could start again"),
+    "sync_does_not_read_back": (122, "a healthy node could start again"),
     "conditions_ignored": (0, "NotLinearizable"),
     "revisions_not_compared": (3, "NotLinearizable"),
     "condition_checked_before_the_log": (5, "NotLinearizable"),

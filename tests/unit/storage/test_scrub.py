@@ -5,6 +5,8 @@ import pytest
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.storage import scrub
+from minicloud.storage.fs.real_files import RealFiles
+from minicloud.storage.storage import SEGMENT_BYTES
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import append_synced, entries, open_in_cluster
 from tests.support.stores import finish
@@ -61,3 +63,27 @@ def test_files_can_be_removed_while_they_are_read(storage, files):
         storage.sync()
     assert not any(files.exists(file.path) for file in old_files)
     assert not any(map(finish, checks))
+
+
+def test_an_older_copy_of_a_segment_is_found_before_the_next_segment_hides_it():
+    files = MemoryFiles()
+    storage = open_in_cluster(files, SEGMENT_BYTES)
+    append_synced(storage, entries(1, 2))
+    path = storage.scrubber.files_in_use()[-1].path
+    older = files.content(path)
+    append_synced(storage, entries(3, 4))
+    files.overwrite(path, older)
+    storage.begin_segment()
+    assert storage.scrubber.damaged_paths() == [path]
+
+
+def test_a_real_segment_that_is_emptied_is_found_at_the_next_sync(tmp_path):
+    storage = open_in_cluster(RealFiles(tmp_path), SEGMENT_BYTES)
+    append_synced(storage, entries(1, 2))
+    assert (storage.detect_lost_file(), storage.scrubber.damaged_paths()) == ("", [])
+    path = storage.scrubber.files_in_use()[-1].path
+    (tmp_path / path).write_bytes(b"")
+    append_synced(storage, entries(3, 4))
+    assert storage.scrubber.damaged_paths() == [path]
+    assert storage.detect_lost_file() == ""
+    storage.close()
