@@ -18,7 +18,7 @@ from attrs import evolve
 
 from minicloud.health import access, conflicts, maintenance, quorum, replicas, slowness, stability
 from minicloud.health.conflicts import different_clusters, rival_leaders
-from minicloud.health.findings import GUIDES, NO_RESPONSE, RENEW_STEP, Verdict, urgency_of
+from minicloud.health.findings import CHANGE_CA_STEP, GUIDES, NO_RESPONSE, RENEW_STEP, Verdict, urgency_of
 from minicloud.health.liveness import ClusterHealth
 from minicloud.health.maintenance import STORE_WARNING_PERCENT
 from minicloud.health.observed import Observed, ReportedStatus
@@ -96,7 +96,9 @@ def judge_without_status(certificate_refusals: Mapping[str, str]) -> Verdict:
         return NO_RESPONSE
     text = " ".join(f"{server} runs, but {reason}." for server, reason in certificate_refusals.items())
     if all(" has expired " in reason for reason in certificate_refusals.values()):
-        verdict = Verdict("certificate_expires", "bad", "A certificate has expired", text, RENEW_STEP)
+        is_ca = any("the CA of its" in reason for reason in certificate_refusals.values())
+        step = CHANGE_CA_STEP if is_ca else RENEW_STEP
+        verdict = Verdict("certificate_expires", "bad", "A certificate has expired", text, step)
     else:
         step = "Give cloudctl the CA of this cluster, as with --client, or give the nodes valid certificates."
         verdict = Verdict("wrong_certificate", "bad", "Wrong certificate", text, step)

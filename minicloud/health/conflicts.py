@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from minicloud.health.findings import MISSED_MEMBERS, RENEW_STEP, Verdict, names, names_by, quote
+from minicloud.health.findings import MISSED_MEMBERS, Verdict, expiry_step, names, names_by, quote
 from minicloud.health.liveness import ClusterHealth
 from minicloud.health.observed import Observed, with_problem
 
@@ -142,8 +142,8 @@ def _tls(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     if links:
         text = " ".join(f"TLS fails between {one} and {other}." for one, other in sorted(links))
         step = "Their logs say why, after 'no link with'. Correct tls.peer_cert, peer_key or peer_ca."
-        if any(node.status.has_expired_certificate for node in nodes):
-            step = RENEW_STEP
+        if expired := [node for node in nodes if node.status.has_expired_certificate]:
+            step = expiry_step(expired)
         yield Verdict("wrong_certificate", "bad", "Wrong certificate", text, step)
 
 
@@ -170,7 +170,10 @@ def _own_certificates(nodes: Sequence[Observed]) -> Iterator[Verdict]:
 
 def _lost_folders(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     if lost := with_problem(nodes, "data_lost"):
-        step = f"Stop no node before you have run cloudctl backup --stale FILE. Then restart {names(lost)}."
+        step = (
+            "Stop no node before you have run cloudctl backup --stale --all FILE. "
+            f"Omit --all only if your token is refused. Then restart {names(lost)}."
+        )
         yield Verdict("data_lost", "bad", "Data lost", quote(lost), step)
     if paused := with_problem(nodes, "folder_unreachable"):
         step = (

@@ -112,6 +112,17 @@ RENEW_STEP = (
     "A node reloads them without a restart; its log names the file."
 )
 
+CHANGE_CA_STEP = (
+    "Change the CA, because it expires, and renewed certificates would expire with it. "
+    "Run cloudctl init in a new folder, and let all nodes and clients trust the new ca.pem. "
+    "Only then give the nodes their new certificates."
+)
+
+
+def expiry_step(nodes: Iterable[Observed]) -> str:
+    """Return what to do about the certificates of these nodes, which expire or have expired."""
+    return CHANGE_CA_STEP if any(node.status.is_ca_due for node in nodes) else RENEW_STEP
+
 
 def urgency_of(finding: Verdict) -> tuple[int, int]:
     """Return a key that sorts the most urgent finding first."""

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from minicloud.common.limits import CERTIFICATE_WARNING_S
 from minicloud.common.status import PlacesDocument
 from minicloud.common.text import size
-from minicloud.health.findings import RENEW_STEP, Verdict, names_by, quote
+from minicloud.health.findings import Verdict, expiry_step, names_by, quote
 from minicloud.health.liveness import ClusterHealth
 from minicloud.health.observed import Observed, ReportedStatus, with_problem
 
@@ -100,7 +100,10 @@ def _damage(members: Sequence[Observed]) -> Iterator[Verdict]:
         if node.status.damaged_files
     ]
     if texts:
-        step = "Restart no node until this warning is gone. Take a backup, and check that disk and its free space."
+        step = (
+            "Restart no node until this warning is gone. Take a backup, and check that disk and its free space. "
+            "Keep clean-up jobs and sync clients out of the data folder."
+        )
         yield Verdict("damaged_file", "warn", "Damaged file", " ".join(texts), step)
 
 
@@ -170,10 +173,11 @@ def _certificates(members: Sequence[Observed]) -> Iterator[Verdict]:
         if is_due and left_s is not None and left_s < CERTIFICATE_WARNING_S:
             soon[node.node_id] = left_s
     text = " ".join(f"A certificate of {name} {_expiry(left_s)}." for name, left_s in soon.items())
+    step = expiry_step(node for node in members if node.node_id in soon)
     if any(left_s <= 0 for left_s in soon.values()):
-        yield Verdict("certificate_expires", "bad", "A certificate has expired", text, RENEW_STEP)
+        yield Verdict("certificate_expires", "bad", "A certificate has expired", text, step)
     elif soon:
-        yield Verdict("certificate_expires", "warn", "A certificate expires", text, RENEW_STEP)
+        yield Verdict("certificate_expires", "warn", "A certificate expires", text, step)
 
 
 def _expiry(left_s: int) -> str:

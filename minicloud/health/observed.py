@@ -81,6 +81,7 @@ class ReportedStatus:
 
     certificate_expires_in_seconds: int | None = None
     certificate_renew_in_seconds: int | None = None
+    ca_renew_in_seconds: int | None = None
     certificate_flaws: list[str] = field(factory=list)
     refused_files: list[str] = field(factory=list)
 
@@ -100,6 +101,11 @@ class ReportedStatus:
     def has_expired_certificate(self) -> bool:
         """Whether one of the node's certificates, or one of their CAs, is known to have expired."""
         return self.certificate_expires_in_seconds is not None and self.certificate_expires_in_seconds <= 0
+
+    @property
+    def is_ca_due(self) -> bool:
+        """Whether the CA of one of the node's certificates expires soon, or has expired."""
+        return self.ca_renew_in_seconds is not None and self.ca_renew_in_seconds <= 0
 
     def failed_peers(self, *causes: str) -> list[str]:
         """Return the members with which a handshake has failed for one of these causes."""

@@ -149,9 +149,10 @@ class DiskTrouble:
             return
         if path := self._driver.storage.detect_lost_file():
             problem = (
-                f"The data of this node is lost: {path} was deleted, moved or replaced. "
+                f"The data of this node is lost: {path} was deleted, cut short, moved or replaced. "
                 "This node serves only reads with ?stale. If a majority has lost its data, "
-                "first save the keys from memory: cloudctl backup --stale FILE. Then restart this node."
+                "first save the keys from memory: cloudctl backup --stale --all FILE. "
+                "Omit --all only if your token is refused. Then restart this node."
             )
             _log.error("{problem}", problem=problem)
             self._driver.halt_for_lost_data(problem)

@@ -334,6 +334,29 @@ def test_links_that_fail_for_expired_certificates_lead_to_a_renewal() -> None:
     assert "init --renew" in verdict.next_step
 
 
+@pytest.mark.parametrize(
+    "trouble",
+    [
+        {"certificate_expires_in_seconds": 20 * DAY_S},
+        {"certificate_expires_in_seconds": -5},
+        LEADERLESS | {"certificate_expires_in_seconds": -5, "failed_links": {"n3": "tls"}},
+    ],
+)
+@pytest.mark.parametrize(("ca_renew_s", "step"), [(-1, "Change the CA"), (DAY_S, "Renew"), (None, "Renew")])
+def test_an_expiring_ca_must_be_changed_and_not_renewed(trouble: dict, ca_renew_s: int | None, step: str) -> None:
+    verdict = judge([node("n1", **trouble, ca_renew_in_seconds=ca_renew_s)])
+    assert verdict.next_step.startswith(step)
+
+
+def test_an_expired_ca_that_keeps_cloudctl_out_must_be_changed() -> None:
+    assert judge_without_status({"https://a": f"the CA of {EXPIRED}"}).next_step.startswith("Change the CA")
+
+
+def test_the_advice_for_lost_data_saves_the_tokens() -> None:
+    verdict = judge([node("n1", problem="Gone.", problem_code="data_lost")])
+    assert "backup --stale --all FILE. Omit --all only if your token is refused." in verdict.next_step
+
+
 def test_nobody_is_told_to_start_a_node_whose_certificate_was_refused() -> None:
     refused = [evolve(silent(name), certificate_refusal=EXPIRED) for name in ("n2", "n3")]
     verdict = judge([node("n1", **LEADERLESS), *refused])

@@ -153,7 +153,7 @@ def test_a_certificate_that_expires_soon_is_logged_daily_until_it_is_renewed(tmp
 def test_the_ca_that_signed_the_certificate_expires_too(tmp_path: Path) -> None:
     node = Certified(tmp_path, "peer_", datetime(2099, 11, 1, tzinfo=UTC), until=datetime(2200, 1, 1, tzinfo=UTC))
     (line,) = node.wait(40 * DAY_S, 1)
-    assert "(tls.peer_ca) expires on 2100-01-01" in line
+    assert "(tls.peer_ca) expires on 2100-01-01 00:00 UTC: change the CA" in line
 
 
 @pytest.mark.parametrize(
