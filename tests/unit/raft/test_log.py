@@ -8,7 +8,7 @@ import pytest
 
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Batch, Entry, EntryKind, SnapshotMeta
-from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, MAX_FREED_ENTRIES, RaftLog, entry_bytes
+from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, MAX_ENCODED_BYTES, MAX_FREED_ENTRIES, RaftLog, entry_bytes
 from tests.unit.raft.network import voters
 
 
@@ -232,3 +232,68 @@ def test_a_log_that_a_snapshot_replaces_frees_its_encoded_batches_step_by_step()
     for steps_left in (3, 2, 1, 0):
         assert len(commands) == steps_left * MAX_FREED_ENTRIES
         log.free()
+
+
+def test_the_size_of_a_cached_batch_is_that_of_its_own_entries() -> None:
+    """Flow control counts it."""
+    raft_log = log(1, 1)
+    new = [entry(3), entry(4)]
+    raft_log.append(new, b"encoded")
+    assert raft_log.batch(3, 2 * entry_bytes(entry(3))) == Batch(new, b"encoded", 2 * entry_bytes(entry(3)))
+
+
+def test_a_cached_batch_is_split_if_it_is_too_large_unless_it_has_only_one_entry() -> None:
+    raft_log = log()
+    raft_log.append([entry(1)], b"one")
+    raft_log.append([entry(2), entry(3)], b"two")
+    assert [(len(batch.entries), batch.encoded) for batch in raft_log.unstable(1)] == [(1, b"one"), (1, b""), (1, b"")]
+
+
+@pytest.mark.parametrize(
+    "drop",
+    [
+        pytest.param(lambda raft_log: raft_log.release_encoded(2), id="released"),
+        pytest.param(lambda raft_log: raft_log.truncate_from(2), id="truncated"),
+        pytest.param(lambda raft_log: raft_log.reset_to(meta(2)), id="replaced"),
+        pytest.param(lambda raft_log: None, id="pushed out"),
+    ],
+)
+def test_the_cache_holds_exactly_its_limit_after_earlier_encodings_are_dropped(drop) -> None:
+    raft_log = log()
+    half = bytes(MAX_ENCODED_BYTES // 2)
+    for index in (1, 2):
+        raft_log.append([entry(index)], half)
+    drop(raft_log)
+    first = raft_log.last_index + 1
+    for index in (first, first + 1):
+        raft_log.append([entry(index)], half)
+    assert raft_log.batch(first, 1).encoded
+    raft_log.append([entry(first + 2)], b"1")
+    assert [bool(raft_log.batch(index, 1).encoded) for index in range(first, first + 3)] == [False, True, True]
+
+
+def test_an_encoding_beyond_the_limit_is_cached_alone() -> None:
+    raft_log = log()
+    raft_log.append([entry(1)], b"small")
+    raft_log.append([entry(2)], bytes(MAX_ENCODED_BYTES + 1))
+    assert [bool(raft_log.batch(index, 1).encoded) for index in (1, 2)] == [False, True]
+
+
+def test_the_log_can_be_compacted_again_before_its_entries_are_freed() -> None:
+    raft_log = log(1, 2, 3, 4, 5)
+    raft_log.compact(1)
+    raft_log.compact(3)
+    assert raft_log.between(4, 5) == [entry(4, 4), entry(5, 5)]
+    assert raft_log.byte_size == 2 * entry_bytes(entry(4))
+
+
+def test_a_log_may_begin_with_the_last_entry_of_its_snapshot() -> None:
+    raft_log = RaftLog(meta(2), [entry(2), entry(3)])
+    assert (raft_log.first_index, raft_log.last_index) == (3, 3)
+
+
+def test_a_configuration_that_is_replaced_within_the_compacted_entries_is_forgotten() -> None:
+    raft_log = RaftLog(None, [configuration_entry(1, "a"), configuration_entry(2, "ab"), entry(3)])
+    raft_log.compact(2)
+    assert raft_log.configuration_at(1) == (2, voters("ab"))
+    assert raft_log.configurations_from(2) == [voters("ab")]

@@ -23,3 +23,7 @@ from minicloud.raft.settings import RaftSettings
 def test_settings_out_of_bounds_are_rejected(wrong: dict[str, object]) -> None:
     with pytest.raises(ValueError):
         RaftSettings(**wrong)
+
+
+def test_a_range_may_be_a_single_tick() -> None:
+    assert RaftSettings(link_loss_delay_ticks=(1, 1)).link_loss_delay_ticks == (1, 1)

@@ -1,0 +1,70 @@
+"""A leader hands over: on request, with a full disk, or after its removal (thesis, sections 3.10 and 4.2.2)."""
+
+from __future__ import annotations
+
+import pytest
+
+from minicloud.raft.errors import Rejected, TransferPending
+from minicloud.raft.messages import AppendReply, Envelope, TimeoutNow
+from minicloud.raft.role import Role
+from tests.unit.raft.lone import ABC, TERM, follower, leader, receivers
+from tests.unit.raft.network import ELECTION_TICKS, learner, voters
+
+
+def test_a_leader_that_steps_down_names_the_responding_voter_with_the_longest_log() -> None:
+    server = leader(configuration=voters("abcde").with_member(learner("l")))
+    server.propose(1, 1, 1)
+    for node_id, index in (("b", 5), ("l", 5), ("c", 3), ("d", 4)):
+        server.acknowledge(node_id, index)
+    server.tick(ELECTION_TICKS, hearing="cdl")
+    raft = server.raft
+    assert raft.step_down() == (Envelope("d", TimeoutNow(TERM)),)
+    assert (raft.role, raft.leader_id, raft.current_term, raft.voted_for) == (Role.FOLLOWER, None, TERM, "a")
+
+
+def test_a_follower_that_steps_down_only_forgets_its_leader() -> None:
+    raft = follower().raft
+    assert (raft.step_down(), raft.leader_id, raft.current_term) == ((), None, TERM)
+
+
+def test_the_target_of_a_transfer_is_told_once_and_only_when_it_has_acknowledged_the_whole_log() -> None:
+    server = leader()
+    server.propose(1, 1)
+    server.raft.transfer_leadership("c")
+    assert receivers(server.acknowledge("c", 3), TimeoutNow) == ""
+    assert receivers(server.acknowledge("c"), TimeoutNow) == "c"
+    assert receivers(server.acknowledge("bc") + server.tick(3), TimeoutNow) == ""
+    with pytest.raises(TransferPending):
+        server.propose()
+
+
+def test_a_transfer_outlasts_a_new_link_of_its_target() -> None:
+    server = leader()
+    server.raft.transfer_leadership("c")
+    server.raft.link_up("c", has_new_data=True)
+    assert receivers(server.flush(), TimeoutNow) == ""
+    assert receivers(server.acknowledge("c"), TimeoutNow) == "c"
+
+
+def test_a_transfer_does_not_outlast_the_term() -> None:
+    server = leader()
+    server.raft.transfer_leadership("c")
+    server.step("c", AppendReply(TERM + 1, False, 0))
+    assert receivers(server.become(Role.LEADER) + server.acknowledge("c"), TimeoutNow) == ""
+    server.propose()
+
+
+@pytest.mark.parametrize(("target", "reason"), [("a", "already leads"), ("l", "not a voter"), ("z", "not a voter")])
+def test_a_rejected_transfer_says_why_and_blocks_no_writes(target: str, reason: str) -> None:
+    server = leader(configuration=ABC.with_member(learner("l")))
+    with pytest.raises(Rejected, match=reason):
+        server.raft.transfer_leadership(target)
+    server.propose()
+
+
+def test_the_removal_of_a_voter_commits_what_the_remaining_majority_has() -> None:
+    server = leader(configuration=voters("ab"))
+    server.propose()
+    assert server.raft.change_configuration(voters("a")) == (4, TERM)
+    server.flush()
+    assert server.raft.commit_index == 4
