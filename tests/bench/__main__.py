@@ -100,12 +100,12 @@ def parse() -> argparse.Namespace:
     )
     parser.add_argument("--checkout", type=checkout, metavar="FOLDER", help="also measure the nodes of that checkout")
     for name, kind, default, meaning in (
-        ("seconds", positive, "2", "length of each run"),
-        ("rounds", positive, "5", "runs for each figure"),
+        ("seconds", positive, "2", "how long each measurement takes"),
+        ("rounds", positive, "5", "how often each measurement is repeated"),
         ("clients", counts, "1,64,256", "requests at a time, in the parts requests and clients"),
-        ("waiters", counts, "1,10,100", "threads that wait for the lock"),
-        ("failovers", positive, "20", "how often to kill the leader"),
-        ("keys", positive, "1000000", "size of a full store"),
+        ("waiters", counts, "1,10,100", "threads that wait for the lock, in the part locks"),
+        ("failovers", positive, "20", "how often to kill the leader, in the part failover"),
+        ("keys", positive, "1000000", "how many keys a full store has"),
     ):
         parser.add_argument(f"--{name}", type=kind, default=default, help=f"{meaning} (default: {default})")
     parser.add_argument("--folder", type=Path, help="data folder of the nodes (default: a temporary folder)")
