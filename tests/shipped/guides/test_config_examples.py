@@ -139,7 +139,7 @@ def test_systemd_accepts_the_service(tmp_path: Path, text: str) -> None:
 
 
 def test_the_unit_of_a_job_signals_only_cloudctl_and_outwaits_the_grace() -> None:
-    settings = dict(line.split("=", 1) for line in JOB_UNIT.splitlines() if "=" in line)
+    settings = dict(line.split("=", 1) for line in JOB_UNIT.replace("\\\n", " ").splitlines() if "=" in line)
     grace_s = parse_seconds(re.search(r"--grace (\S+)", settings["ExecStart"])[1])
     assert settings["KillMode"] == "mixed"
     assert float(settings["TimeoutStopSec"]) > grace_s + 2 * CLEAN_UP_S, "the kill and the release follow the grace"

@@ -82,10 +82,10 @@ class Administrator(ExampleRunner):
 
     def follow_production(self, words: str, guide: str = "docs/backups.md") -> str:
         """Run an example for a production cluster, with this test's folders in place of the system's."""
-        commands = example_with(guide, words).block.text.removeprefix("0 3 * * * ")
+        commands = document.cron_commands(example_with(guide, words).block.text)
         commands = commands.replace("configs/", f"{TOP}/configs/").replace("/opt/minicloud/bin/", "bin/")
         commands = commands.replace("/var/lib/prometheus/node-exporter/", "")
-        return self.run(commands.replace("/var/backups/", "backups/").replace("$(date +\\%a)", "Mon"))
+        return self.run(commands.replace("/var/backups/", "backups/").replace("$(date +%a)", "Mon"))
 
     @contextmanager
     def service(self, command: str) -> Iterator[None]:

@@ -19,6 +19,7 @@ from minicloud.cli.console.lost_quotes import HOW_TO_KEEP_QUOTES
 from tests.shipped.guides.session import TOKEN, WINDOWS_ONLY
 from tests.support import document
 from tests.support.cluster import NAMES, Cluster, cluster_in
+from tests.support.ports import free_ports
 from tests.support.processes import POWERSHELL, environment
 from tests.support.terminal import COMMAND_LIMIT_S
 
@@ -83,9 +84,10 @@ def line_to(step: str) -> str:
     return line
 
 
-def block_with(words: str, guide: str = "docs/windows.md") -> str:
+def block_with(words: str) -> str:
     """Return the guide's block for PowerShell that has these words."""
-    (text,) = (each.text for each in document.blocks(guide) if each.language == "powershell" and words in each.text)
+    blocks = document.blocks("docs/windows.md")
+    (text,) = (each.text for each in blocks if each.language == "powershell" and words in each.text)
     return text
 
 
@@ -214,18 +216,22 @@ def test_the_advice_for_files_and_pipes_keeps_text_outside_ascii(cluster: Cluste
 
 
 def test_the_nightly_task_runs_once_and_is_no_failure_on_the_other_machine(cluster: Cluster) -> None:
-    """Only the paths differ from the guide."""
+    """Only the paths differ from the guide. The account's saved variable names a server that is not the lock's."""
     folder = cluster.folder / "report"
     (folder / "client").mkdir(parents=True)
     (folder / "client/servers").write_text(cluster.up[0].url)
-    (folder / "report.py").write_text("import sys; print('written', flush=True); print('a warning', file=sys.stderr)")
+    (job,) = (each.text for each in document.blocks("docs/locks.md") if each.mark == "report.py")
+    output = "import sys; print('written', flush=True); print('a warning', file=sys.stderr)"
+    (folder / "report.py").write_text(job + output)
+    saved = f"$env:MINICLOUD_SERVER = '127.0.0.1:{free_ports(1)[0]}'\n"
     task = (
-        block_with("Register-ScheduledTask", "docs/locks.md")
+        block_with("Register-ScheduledTask")
         .replace(r"'C:\src\minicloud\.venv\Scripts\cloudctl.exe'", "(Get-Command cloudctl).Source")
         .replace(r"C:\report\.venv\Scripts\python.exe", sys.executable)
         .replace(r"C:\report\client", "client")
         .replace(r"'C:\report'", f"'{folder}'")
     )
     for _machine in range(2):
-        assert enter(cluster, TASK_SCHEDULER + task) == "daily at 3, status 0"
+        assert enter(cluster, TASK_SCHEDULER + saved + task) == "daily at 3, status 0"
         assert (folder / "report.log").read_text().splitlines() == ["written", "a warning"]
+    assert cluster.up[0].get("report") == b"done"

@@ -123,11 +123,6 @@ class ProductionOperator(ExampleRunner):
         self.applications.check(key)
 
 
-def command_in(crontab: str) -> str:
-    """Return what cron runs, with this environment's cloudctl."""
-    return crontab.partition("/opt/minicloud/bin/")[2].replace("\\%", "%")
-
-
 def start_last_release_and_upgrade(operator: ProductionOperator) -> None:
     release = list(RELEASES)[-1]
     try:
@@ -151,8 +146,8 @@ def set_up_backups(operator: ProductionOperator) -> str:
     assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
     operator.follow("age-keygen")
     operator.run(operator.read("install configs/backup.sh").block.text.replace("/opt/minicloud/bin/", ""))
-    back_up = command_in(operator.read("minicloud-backup backup-client").block.text)
-    return "./" + re.sub(r"/var/\S+/", "", back_up).replace("$(date +%a)", "Mon")
+    back_up = document.cron_commands(operator.read("0 3 * * *").block.text).replace("/opt/minicloud/bin/", "./")
+    return re.sub(r"/var/\S+/", "", back_up).replace("$(date +%a)", "Mon")
 
 
 def scrape_and_run_a_nightly_job(operator: ProductionOperator) -> None:
@@ -164,9 +159,8 @@ def scrape_and_run_a_nightly_job(operator: ProductionOperator) -> None:
         )
 
     (nightly,) = (block.text for block in document.blocks("docs/locks.md") if block.language == "crontab")
-    nightly = (
-        command_in(nightly).replace("/etc/report-client", "prod/client").replace("/usr/local/bin/report", "echo ran")
-    )
+    nightly = document.cron_commands(nightly).replace("/opt/minicloud/bin/", "")
+    nightly = nightly.replace("/etc/report-client", "prod/client").replace("/usr/local/bin/report", "echo ran")
     assert operator.run(nightly * 2).split() == ["ran"]
     # On a slow machine, the lock could otherwise expire before the backup, or after it.
     operator.run("cloudctl delete nightly")
@@ -179,11 +173,17 @@ def replace_tokens(operator: ProductionOperator) -> None:
     operator.run(f"{create}\n{revoke}")
     operator.applications.check("new-token")
 
-    operator.run('python -c "import secrets; print(secrets.token_hex(32))" > new-token')
+    section = document.prose("docs/production.md").partition("# Rotate the administrator's token\n")[2]
+    make_token = re.findall(r"`(python [^`]+)`", section)[0]
+    copy = "\n".join(f"cp prod/{name}/token {host}" for name, host in FIRST_MACHINES.items())
+    operator.run(f"{make_token} > new-token\ncp prod/client/token old-token")
     with operator.until_reloaded(FIRST_HOSTS, "token"):
-        operator.run("tee -a 10.0.0.?/token < new-token")
+        operator.run(f"tee -a prod/node?/token < new-token\n{copy}")
+    operator.run("cp new-token prod/client/token")
+    operator.run("cloudctl --token-file old-token token list\ncloudctl token list")
     with operator.until_reloaded(FIRST_HOSTS, "token"):
-        operator.run("tee prod/client/token prod/node?/token 10.0.0.?/token < new-token")
+        operator.run(f"sed -i 1d prod/node?/token\n{copy}")
+    operator.run("! cloudctl --token-file old-token token list")
     operator.applications.check("new-administrator")
 
 

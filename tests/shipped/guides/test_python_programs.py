@@ -20,7 +20,7 @@ from minicloud import Client
 from minicloud.client import Unavailable
 from tests.support.certificates import Authority
 from tests.support.cloudctl_cluster import CloudctlCluster
-from tests.support.cluster import NAMES, TIMEOUT_S, cluster_in, nodes_in, wait_for
+from tests.support.cluster import HELD_TTL_S, NAMES, TIMEOUT_S, cluster_in, nodes_in, wait_for
 from tests.support.document import examples, read
 from tests.support.ports import free_ports
 from tests.support.processes import environment
@@ -89,6 +89,23 @@ def server_command(mark: str, port: int) -> list[str]:
 
 def lines(printed: TextIO, count: int) -> list[str]:
     return [printed.readline().rstrip("\n") for _ in range(count)]
+
+
+@pytest.mark.thorough
+def test_the_job_with_a_fence_writes_only_while_its_lock_is_held(cluster: CloudctlCluster, kv: Client) -> None:
+    def run_job(fence: str) -> subprocess.CompletedProcess[str]:
+        variables = environment(MINICLOUD_SERVER=cluster.servers, CLOUDCTL_FENCE=fence)
+        command = [sys.executable, "-c", PROGRAMS["report.py"]]
+        return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+
+    with kv.lock("nightly", ttl=HELD_TTL_S) as lock:
+        fence = str(lock.fence)
+        assert run_job(fence).returncode == 0
+    assert kv["report"] == b"done"
+
+    kv["report"] = b"from the next holder"
+    assert "LockLost" in run_job(fence).stderr
+    assert kv["report"] == b"from the next holder"
 
 
 @pytest.mark.thorough
