@@ -146,7 +146,7 @@ class _Attempt:
         }
 
     def _move_back_a_lost_node(self) -> bool:
-        """Follow rare-cases.md for a node that has moved, and has also missed new members.
+        """Follow operations.md for a node that has moved, and has also missed new members.
 
         Neither side knows the other's address, so the core is not connected. The node returns to
         its old address, and the time begins again. Return whether there was such a node.
