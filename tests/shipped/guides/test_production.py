@@ -57,7 +57,8 @@ class ProductionOperator(ExampleRunner):
 
     def run(self, commands: str) -> str:
         """Run each line, and stop at the first that fails."""
-        output = self.terminal.paste(" &&\n".join(commands.strip().splitlines()))
+        lines = commands.strip().replace("\\\n", " ").splitlines()
+        output = self.terminal.paste(" &&\n".join(lines))
         assert self.terminal.status == 0, f"{commands}\n{output}"
         return plain(output)
 
