@@ -1,15 +1,21 @@
 // Parses the lines of a .env file that mean the same in every dialect.
 //
 // This is a subset of minicloud/parsing/env_text.py. Shells, Docker and python-dotenv disagree about
-// `\`, `$` and `#`, so a value must not have them.
+// `$` and `#` outside single quotes, and about escapes. A backslash without quotes is kept, as in
+// the path C:\logs.
 
 /** @typedef {{line: number, name: string, value: string}} Assignment */
 
 const BLANK_OR_COMMENT = /^\s*(?:#|$)/;
 const ASSIGNMENT = /^\s*(?:export[ \t]+)?([\p{L}\p{N}_./-]+)[ \t]*=(.*)$/u;
-/** Also matches control characters other than tabs, which a text field would change or hide. */
-const AMBIGUOUS = /[\\$#]|[^\P{Cc}\t]/u;
-const QUOTED = /^(?:'([^']*)'|"([^"]*)")$/;
+/** A text field would change or hide these. */
+const CONTROL_CHARACTER = /[^\P{Cc}\t]/u;
+const UNQUOTED = /^(?!['"])([^$#]*)$/;
+/** For python-dotenv, a backslash escapes another backslash or the closing quote. For a shell, it does not. */
+const SINGLE_QUOTED = /^'(?!.*\\[\\'])([^']*)'$/;
+const DOUBLE_QUOTED = /^"([^"\\$#]*)"$/;
+/** A backslash that is meant to join two lines. It does not match the end of a path such as C:\logs\. */
+const CONTINUED = /[ \t]\\\n|\\\n[ \t]+[^\s#]/;
 /** The lookbehind keeps a long run of blanks from being searched again and again. */
 const OUTER_BLANKS = /^[ \t]+|(?<![ \t])[ \t]+$/g;
 
@@ -31,13 +37,17 @@ export class LineError extends Error {
 export function parseEnvLines(text) {
   /** @type {Assignment[]} */
   const assignments = [];
-  for (const [index, content] of text.split(/\r\n|\r|\n/).entries()) {
+  const lines = text.split(/\r\n|\r|\n/);
+  for (const [index, content] of lines.entries()) {
     if (BLANK_OR_COMMENT.test(content)) continue;
     const line = index + 1;
     const match = ASSIGNMENT.exec(content);
-    const value = match === null ? null : valueOf(match[2]);
-    if (match === null || value === null) {
-      throw new LineError(line, "is not a one-line NAME=value without \\, $ or #");
+    if (match === null || CONTINUED.test(`${content}\n${lines[index + 1] ?? ""}`)) {
+      throw new LineError(line, "is not a one-line NAME=value");
+    }
+    const value = valueOf(match[2]);
+    if (value === null) {
+      throw new LineError(line, "is not a one-line NAME=value that all programs read alike: check its quotes, \\, $ and #");
     }
     assignments.push({ line, name: match[1], value });
   }
@@ -49,9 +59,8 @@ export function parseEnvLines(text) {
  * @param {string} written
  */
 function valueOf(written) {
-  if (AMBIGUOUS.test(written)) return null;
+  if (CONTROL_CHARACTER.test(written)) return null;
   const text = written.replace(OUTER_BLANKS, "");
-  if (!/^['"]/.test(text)) return text;
-  const match = QUOTED.exec(text);
-  return match === null ? null : (match[1] ?? match[2]);
+  const match = UNQUOTED.exec(text) ?? SINGLE_QUOTED.exec(text) ?? DOUBLE_QUOTED.exec(text);
+  return match?.[1] ?? null;
 }

@@ -31,6 +31,11 @@ SIMPLE = {
     "A=5'6\"": "5'6\"",
     "A=b=c==": "b=c==",
     "\ufeffA=grün": "grün",
+    r"A=C:\logs\new": r"C:\logs\new",
+    r"A=\\server\share": r"\\server\share",
+    "A=C:\\logs\\\n": "C:\\logs\\",
+    r"A='C:\my logs\new'": r"C:\my logs\new",
+    "A='pa$$w#rd'": "pa$$w#rd",
 }
 NOT_SIMPLE = [
     "A",
@@ -38,8 +43,12 @@ NOT_SIMPLE = [
     "=1",
     "A B=1",
     "A=$B",
-    "A='$B'",
-    "A=C:\\t",
+    'A="$B"',
+    r'A="C:\t"',
+    r"A='\\server'",
+    r"A='C:\logs\'",
+    "A=1 \\\nB=2",
+    "A=1,\\\n  B=2",
     "A=1 # c",
     "A=#f00",
     "A='1",
@@ -98,6 +107,7 @@ async def test_whatever_the_page_takes_means_the_same_to_cloudctl(browser: Brows
     assert await parse_all(page, NOT_SIMPLE) == [None] * len(NOT_SIMPLE)
     texts = [f"{name}={''.join(value)}" for name in BEGINNINGS for value in itertools.product(PIECES, repeat=2)]
     texts += [f"A={''.join(value)}" for value in itertools.product(PIECES, repeat=3)]
+    texts += [f"A='{''.join(value)}'" for value in itertools.product(PIECES, repeat=3)]
     texts += SIMPLE
     results = zip(texts, await parse_all(page, texts), strict=True)
     taken = {text: parsed for text, parsed in results if parsed is not None}
@@ -148,6 +158,15 @@ async def test_one_bad_line_stops_all_and_only_its_number_is_shown(node: Node, b
         assert "cloudctl apply" in message
         assert SECRET not in message
         assert await table.fields() == before
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_windows_path_and_a_quoted_password_are_saved_as_written(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    await paste(table.page, "LOG_DIR=C:\\logs\\shop\r\nPW='pa$$w#rd'\r\n")
+    await table.save()
+    assert values_in(node, "shop/") == SHOP | {"LOG_DIR": r"C:\logs\shop", "PW": "pa$$w#rd"}
 
 
 @pytest_twisted.ensureDeferred
