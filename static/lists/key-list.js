@@ -5,7 +5,7 @@ import { element } from "../dom.js";
 import { changeBox } from "../keys/diff-table.js";
 import { count } from "../text.js";
 import { keyLink, smallButton } from "./parts.js";
-import { readMoreKeys, SHOWN_KEYS } from "./revisions.js";
+import { countDeletes, readMoreKeys, SHOWN_KEYS } from "./revisions.js";
 
 /** @import { Revision, Version } from "./revisions.js" */
 
@@ -52,12 +52,25 @@ export function keyList(revision, onFailure, onSuccess) {
   function drawButton() {
     const remaining = folded.length + (rest?.count ?? 0);
     button.hidden = remaining === 0;
-    button.textContent = `${rest?.hasMore ? "Over " : ""}${count(remaining)} more`;
+    button.textContent = foldedText(remaining, countDeletes(folded) + (rest?.deleted ?? 0), rest?.hasMore ?? false);
     button.ariaLabel = `${button.textContent}: revision ${revision.number}`;
   }
 
   drawButton();
   return [list, button];
+}
+
+/**
+ * @param {number} total
+ * @param {number} deleted
+ * @param {boolean} hasMore Whether there are further keys, which were not counted.
+ */
+function foldedText(total, deleted, hasMore) {
+  const more = `${count(total)} more`;
+  if (hasMore) return `Over ${more}, ${deleted > 0 ? `at least ${count(deleted)}` : "perhaps some"} deleted`;
+  if (deleted === 0) return more;
+  if (deleted < total) return `${more}, ${count(deleted)} deleted`;
+  return total === 1 ? `${more}, deleted` : `${more}, all deleted`;
 }
 
 /**

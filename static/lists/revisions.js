@@ -19,6 +19,7 @@ import { listChanges, listVersions } from "../api.js";
  * @typedef {object} Rest
  * @property {Filter & {revision: number, cursor: string}} query Lists these keys.
  * @property {number} count
+ * @property {number} deleted How many of those were deleted.
  * @property {boolean} hasMore Whether there are even more keys than `count`.
  */
 
@@ -28,20 +29,29 @@ import { listChanges, listVersions } from "../api.js";
 export const SHOWN_KEYS = 5;
 /** Each page adds at least one revision, so this also limits the number of pages that are read. */
 const WANTED_REVISIONS = 10;
+/** The same for a list with `since`, whose last entry is the one that the user has come for. */
+const WANTED_REVISIONS_SINCE = 100;
 
 /**
  * Yields pages with their revisions, the newest first, until there are enough to fill a screen.
+ * With `since`, the list ends with the last revision up to that one, so that the user can go back to it.
  * @param {Filter} filter
  * @param {number} [before] Only lower revisions are read.
  * @returns {AsyncGenerator<{page: Page, revisions: Revision[]}>}
  */
-export async function* readRevisions(filter, before) {
+export async function* readRevisions({ since, ...filter }, before) {
+  const wanted = since === undefined ? WANTED_REVISIONS : WANTED_REVISIONS_SINCE;
   let query = before === undefined ? filter : { ...filter, before };
   let found = 0;
-  while (found < WANTED_REVISIONS) {
+  while (found < wanted) {
     /** @type {Page} */
     const page = await listChanges(query);
     const revisions = await revisionsOf(page, filter);
+    const end = since === undefined ? -1 : revisions.findIndex(({ number }) => number <= Number(since));
+    if (end >= 0) {
+      yield { page: { ...page, next_cursor: null }, revisions: revisions.slice(0, end + 1) };
+      return;
+    }
     yield { page, revisions };
     if (page.next_cursor === null) return;
     found += revisions.length;
@@ -89,5 +99,11 @@ async function revisionsOf({ versions, next_cursor: cursor }, filter) {
 async function countRest(query) {
   /** @type {Page} */
   const { versions, next_cursor: cursor } = await listVersions(query);
-  return versions.length === 0 ? null : { query, count: versions.length, hasMore: cursor !== null };
+  if (versions.length === 0) return null;
+  return { query, count: versions.length, deleted: countDeletes(versions), hasMore: cursor !== null };
+}
+
+/** @param {Version[]} versions */
+export function countDeletes(versions) {
+  return versions.filter(({ kind }) => kind === "delete").length;
 }

@@ -187,6 +187,28 @@ async def test_a_large_revision_hides_neither_its_keys_nor_older_revisions(brows
     assert await page.evaluate("document.activeElement.textContent") == shown[5]
 
 
+@pytest.mark.parametrize(
+    ("changed", "deleted", "text"),
+    [
+        (5, 1, "1 more, deleted"),
+        (5, 6, "6 more, all deleted"),
+        (60, 2, "57 more, 2 deleted"),
+        (1060, 1, "Over 1,045 more, perhaps some deleted"),
+        (5, 1060, "Over 1,045 more, at least 1,045 deleted"),
+    ],
+)
+@pytest_twisted.ensureDeferred
+async def test_folded_keys_name_their_deletes(
+    browser: Browser, node: Node, changed: int, deleted: int, text: str
+) -> None:
+    prefix = f"folded/{changed}-{deleted}/"
+    kept = [f"a{number}" for number in range(changed)]
+    first = apply(node, prefix, dict.fromkeys([*kept, *(f"b{number}" for number in range(deleted))], "1"))
+    second = apply(node, prefix, dict.fromkeys(kept, "2"))
+    page = await open_log(browser, node, prefix, second, first)
+    assert (await texts(page, ".more-keys"))[0] == text
+
+
 @pytest_twisted.ensureDeferred
 async def test_the_log_loads_ten_large_revisions_at_a_time(browser: Browser, node: Node) -> None:
     # With 50 keys, a revision ends exactly where the node's page does.
