@@ -10,19 +10,19 @@ import { undoRevisions } from "../keys/undo.js";
 import { refreshFor } from "../keys/updates.js";
 import { currentItem, isCurrentVisible } from "../keys/value.js";
 import { showRemarks, startRowMarks } from "./remark-list.js";
-import { marksOf, remarksOn } from "./remarks.js";
-import { knownRecords, knownServices, onServices, readOftenWhile } from "./view.js";
+import { marksOf } from "./remarks.js";
+import { SaveOutcome, startSaveOutcomes } from "./save-outcome.js";
+import { knownServices, onServices, readOftenWhile } from "./view.js";
 
-/** @import { Remark, Save } from "./remarks.js" */
+/** @import { Save } from "./remarks.js" */
 
 /**
  * A save whose outcome is shown.
  * @typedef {object} Followed
- * @property {Save} save
+ * @property {SaveOutcome} outcome
  * @property {HTMLElement} message The element that says "Saved".
  * @property {string | null} text The text of that message.
  * @property {string} [level] The level that the message had at first.
- * @property {Remark[]} remarks
  * @property {boolean} [mayUndo]
  * @property {boolean} [mayDelete] Whether the write may have deleted the key.
  */
@@ -42,13 +42,6 @@ const LISTS = new Map([
   ["recent-message", "recent-services"],
 ]);
 
-/** @type {Remark} */
-const UNREAD = {
-  level: "none",
-  text: "The services cannot be read just now, so their state is unknown.",
-  isPending: true,
-};
-
 const keyBox = byId("key-services");
 const undoButton = byId("key-undo");
 
@@ -62,7 +55,9 @@ let needsFocus = false;
 
 export function startAfterSave() {
   startRowMarks();
-  onServices(() => {
+  startSaveOutcomes();
+  onServices(async () => {
+    await Promise.all([keySave?.outcome.update(), folderSave?.outcome.update()]);
     showForKey();
     showForFolder();
   });
@@ -94,8 +89,7 @@ export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUn
   const expires = Boolean(expiresAt || lease || lock);
   const save = { keys: [key], revision, expires };
   keySave = { ...followed(save, "value-message"), mayUndo: mayUndo && !expires, mayDelete };
-  showForKey();
-  readOftenWhile(isWaiting);
+  begin(keySave, showForKey);
 }
 
 /**
@@ -105,8 +99,7 @@ export function followKeySave({ key, revision, expiresAt, lease, lock }, { mayUn
  */
 export function followFolderSave(messageId, save) {
   folderSave = followed({ folder: "", ...save }, messageId);
-  showForFolder();
-  readOftenWhile(isWaiting);
+  begin(folderSave, showForFolder);
 }
 
 /**
@@ -126,11 +119,22 @@ export function stopFollowing(messageId) {
  */
 function followed(save, messageId) {
   const message = byId(messageId);
-  return { save, message, text: message.textContent, level: message.dataset.level, remarks: [] };
+  return { outcome: new SaveOutcome(save), message, text: message.textContent, level: message.dataset.level };
+}
+
+/**
+ * @param {Followed} each
+ * @param {() => void} show
+ */
+async function begin({ outcome }, show) {
+  show();
+  await outcome.begin();
+  show();
+  readOftenWhile(isWaiting);
 }
 
 function isWaiting() {
-  return [keySave, folderSave].some((each) => each?.remarks.some(({ isPending }) => isPending));
+  return [keySave, folderSave].some((each) => each?.outcome.remarks.some(({ isPending }) => isPending));
 }
 
 /**
@@ -139,11 +143,9 @@ function isWaiting() {
  * @param {Followed} each
  */
 function showOutcome(list, each) {
-  const records = knownRecords();
-  if (records !== null) each.remarks = remarksOn(records, each.save);
-  else if (each.remarks.length > 0) each.remarks = [UNREAD];
-  const level = showRemarks(list, each.remarks);
-  const isFine = ["ok", "none"].includes(level) && !each.remarks.some(({ isPending }) => isPending);
+  const { remarks } = each.outcome;
+  const level = showRemarks(list, remarks);
+  const isFine = ["ok", "none"].includes(level) && !remarks.some(({ isPending }) => isPending);
   if (each.level === "ok" && each.message.textContent === each.text) each.message.dataset.level = isFine ? "ok" : "none";
   return level;
 }
@@ -179,20 +181,21 @@ function showForKey() {
  * @param {Followed} each
  * @param {{key: string, revision?: number} | null} item
  */
-function isResultOf({ save, mayDelete }, item) {
+function isResultOf({ outcome: { save }, mayDelete }, item) {
   if (item?.key !== save.keys[0]) return false;
   return item.revision === undefined ? Boolean(mayDelete) : item.revision <= save.revision;
 }
 
 async function undoKeySave() {
   if (keySave === null) return;
-  const [key] = keySave.save.keys;
+  const { save } = keySave.outcome;
+  const [key] = save.keys;
   const isOpen = () => currentItem()?.key === key;
   /** @type {typeof showAtValue} */
   const say = (level, text) => {
     if (isOpen() && text !== "") showAtValue(level, text);
   };
-  const written = await undoRevisions([keySave.save.revision], say);
+  const written = await undoRevisions([save.revision], say);
   if (!written) return;
   refreshFor(key);
   if (!isOpen()) return;

@@ -5,10 +5,12 @@
 // show their state and their reason.
 
 import { count } from "../text.js";
-import { servicesIn } from "./overview.js";
-import { labelOf, reasonOf, shortened } from "./wording.js";
+import { countRunning, hasFailed, servicesIn } from "./overview.js";
+import { warningsIn } from "./records.js";
+import { labelOf, reasonOf, shareIfSome, shareOf, shortened } from "./wording.js";
 
 /** @import { Instance, Service } from "./overview.js" */
+/** @import { Readers } from "./readers.js" */
 /** @import { InstanceRecord, Item } from "./records.js" */
 
 /**
@@ -36,7 +38,7 @@ const MAX_NAMED = 3;
 const STATES_WITHOUT_NEWS = ["stopped", "silent"];
 
 /**
- * Returns the lasting marks of a key: which services refuse it, or have no field for it.
+ * Returns the lasting marks of a key: which services refuse it, warn of it, or have no field for it.
  * @param {Service[]} services
  * @param {{key: string, revision?: number}} item A key that does not exist has no revision.
  * @returns {Remark[]}
@@ -45,21 +47,19 @@ export function marksOf(services, { key, revision = 0 }) {
   /** @type {Remark[]} */
   const marks = [];
   const readers = services.filter((service) => reads(service, key));
-  const ignoring = [];
-  let detail = "";
+  const ignoring = readers.filter((service) => countIgnoring(recordsSince(service, revision), key) > 0);
   for (const service of readers) {
     const records = recordsSince(service, revision);
-    const reason = refusalsIn(records).get(key);
-    if (reason !== undefined) marks.push({ level: "bad", text: refusalText(service, "this", reason) });
-    if (ignores(records, key)) {
-      ignoring.push(shortened(service.name));
-      detail ||= hintsFor(records, [key]);
-    }
+    marks.push(...ownRefusals(service, { keys: [key], revision }));
+    if (!ignoring.includes(service)) marks.push(...warningRemarks(service, records, warningsAbout(records, [key])));
   }
-  if (ignoring.length > 0) {
+  const byShare = Map.groupBy(ignoring, (each) => shareIfSome(countIgnoring(recordsSince(each, revision), key), each));
+  for (const [share, alike] of byShare) {
+    const names = listOf(alike.map(({ name }) => shortened(name)));
+    const detail = joined(warningsAbout(alike.flatMap((service) => recordsSince(service, revision)), [key]));
     // Services often share a folder, and each takes only some of its keys.
-    const level = ignoring.length === readers.length ? "warn" : "none";
-    marks.push({ level, text: `No field of ${listOf(ignoring)} takes this key.`, detail });
+    const level = ignoring.length === readers.length || detail !== "" ? "warn" : "none";
+    marks.push({ level, text: `No field of ${names} takes this key${share}.`, detail });
   }
   return marks;
 }
@@ -68,36 +68,100 @@ export function marksOf(services, { key, revision = 0 }) {
  * Returns what the services that read the saved keys have made of them so far.
  * @param {Item[]} items The records of all services.
  * @param {Save} written
+ * @param {Map<string, Readers>} readersByService What the page remembers of each service.
+ * @param {string[]} changedKeys The saved keys that have changed again. They are no longer judged.
  * @returns {Remark[]}
  */
-export function remarksOn(items, written) {
-  const services = servicesIn(items, written.revision);
-  const save = { ...written, keys: keysOf(written, services) };
+export function remarksOn(items, written, readersByService = new Map(), changedKeys = []) {
+  // An instance that has stopped cannot take back a failure that a later change has corrected.
+  const services = withStops(servicesIn(items, written.revision), readersByService, changedKeys.length === 0);
+  const changed = new Set(changedKeys);
+  const save = { ...written, keys: keysOf(written, services).filter((key) => !changed.has(key)) };
   /** @param {string} key */
   const isIgnoredByAll = (key) =>
-    services.every((service) => !reads(service, key) || ignores(recordsSince(service, save.revision), key));
-  return services.flatMap((service) => {
-    const keys = save.keys.filter((key) => reads(service, key));
-    if (keys.length === 0) return [];
-    const records = recordsSince(service, save.revision);
-    const ignored = keys.filter((key) => ignores(records, key));
-    const taken = keys.filter((key) => !ignored.includes(key));
-    const remarks = failuresOf(service, save);
-    if (save.expires) {
-      remarks.push({ level: "warn", text: `${shortened(service.name)} ignores this key, because it expires.` });
-    } else if (remarks.length === 0 && taken.length > 0) {
-      remarks.push(progressOf(service, taken, save));
-    }
-    if (ignored.length > 0) {
-      const what = save.folder === undefined ? "this key" : listOf(ignored.map((key) => nameOf(key, save)));
-      remarks.push({
-        level: ignored.some(isIgnoredByAll) ? "warn" : "none",
-        text: `No field of ${shortened(service.name)} takes ${what}.`,
-        detail: hintsFor(records, ignored),
-      });
-    }
-    return remarks;
+    services.every((service) => !reads(service, key) || countIgnoring(recordsSince(service, save.revision), key) > 0);
+  const remarks = services.flatMap((service) => {
+    const readers = readersByService.get(service.name);
+    return [...lossesOf(service, readers), ...remarksOfService(service, save, readers, isIgnoredByAll)];
   });
+  if (changedKeys.length === 0) return remarks;
+  const names = save.folder === undefined ? "This key" : listOf(changedKeys.map((key) => nameOf(key, save)));
+  const text = `${names} ${changedKeys.length === 1 ? "has" : "have"} changed since.`;
+  return [{ level: "warn", text, detail: "The services now get that later change instead of yours." }, ...remarks];
+}
+
+/**
+ * Returns the services without the instances that have fallen silent since the save, but with
+ * those that failed before they stopped. A service that has no record left is included.
+ * @param {Service[]} services
+ * @param {Map<string, Readers>} readersByService
+ * @param {boolean} keepsFailures
+ */
+function withStops(services, readersByService, keepsFailures) {
+  const byName = new Map(services.map((service) => [service.name, service]));
+  for (const [name, readers] of readersByService) {
+    const service = byName.get(name) ?? { name, instances: [], result: "empty", needsAttention: false };
+    const others = service.instances.filter((each) => each.isStopping || !readers.byName.get(each.name)?.hasStopped);
+    byName.set(name, { ...service, instances: keepsFailures ? [...others, ...readers.stoppedFailures()] : others });
+  }
+  return [...byName.values()];
+}
+
+/**
+ * @param {Service} service
+ * @param {Readers | undefined} readers
+ * @returns {Remark[]}
+ */
+function lossesOf({ name, instances }, readers) {
+  if (readers === undefined) return [];
+  const { lost, total, byName } = readers;
+  if (lost > 0) {
+    const some = `${count(lost)} of ${count(total)} instances of ${shortened(name)}`;
+    return [{ level: "warn", text: `${some} ${lost === 1 ? "has" : "have"} stopped since.` }];
+  }
+  const isRunning = instances.some(({ result }) => result !== "empty");
+  if (isRunning || [...byName.values()].some(({ wasCurrent }) => wasCurrent)) return [];
+  return [{ level: "none", text: `Waiting for ${shortened(name)}, which no longer runs…`, isPending: true }];
+}
+
+/**
+ * @param {Service} service
+ * @param {Save} save
+ * @param {Readers | undefined} readers
+ * @param {(key: string) => boolean} isIgnoredByAll
+ * @returns {Remark[]}
+ */
+function remarksOfService(service, save, readers, isIgnoredByAll) {
+  const keys = save.keys.filter((key) => reads(service, key));
+  if (keys.length === 0) return [];
+  const remarks = failuresOf(service, save, readers);
+  if (save.expires) {
+    return [...remarks, { level: "warn", text: `${shortened(service.name)} ignores this key, because it expires.` }];
+  }
+  const records = recordsSince(service, save.revision);
+  const ignored = keys.filter((key) => countIgnoring(records, key) > 0);
+  const taken = keys.filter((key) => countIgnoring(records, key) < countRunning(service));
+  const hints = warningsAbout(records, ignored);
+  const warnings = warningsOf(records).filter((warning) => !hints.includes(warning));
+  const unrelated = warnings.filter((warning) => readers?.earlierWarnings.has(warning) && !namesAny(warning, keys));
+  const related = warnings.filter((warning) => !unrelated.includes(warning));
+
+  if (remarks.length === 0 && taken.length > 0) {
+    const progress = progressOf(service, taken, save, unrelated);
+    const hasBadNews = related.length > 0 || Boolean(readers?.lost);
+    if (progress.isPending || !hasBadNews) remarks.push(progress);
+  }
+  remarks.push(...warningRemarks(service, records, related));
+  for (const [ignoringCount, alike] of Map.groupBy(ignored, (key) => countIgnoring(records, key))) {
+    const what = save.folder === undefined ? "this key" : listOf(alike.map((key) => nameOf(key, save)));
+    const detail = joined(warningsAbout(records, alike));
+    remarks.push({
+      level: detail !== "" || alike.some(isIgnoredByAll) ? "warn" : "none",
+      text: `No field of ${shortened(service.name)} takes ${what}${shareIfSome(ignoringCount, service)}.`,
+      detail,
+    });
+  }
+  return remarks;
 }
 
 /**
@@ -152,77 +216,128 @@ function refusalsIn(records) {
  * @param {InstanceRecord[]} records
  * @param {string} key
  */
-function ignores(records, key) {
-  return records.some((record) => record.unknown_keys.includes(key) && !record.refused_keys.includes(key));
+function countIgnoring(records, key) {
+  return records.filter((record) => record.unknown_keys.includes(key) && !record.refused_keys.includes(key)).length;
+}
+
+/** @param {InstanceRecord[]} records */
+function warningsOf(records) {
+  return [...new Set(records.flatMap(warningsIn))];
 }
 
 /**
- * Returns a program's own hints, such as a name's likely spelling, if they mention one of the keys.
+ * Returns the warnings that name one of the keys, such as a hint at its likely spelling.
  * @param {InstanceRecord[]} records
  * @param {string[]} keys
  */
-function hintsFor(records, keys) {
-  return shortened(records.find(({ warning }) => keys.some((key) => warning.includes(key)))?.warning ?? "");
+function warningsAbout(records, keys) {
+  return warningsOf(records).filter((warning) => namesAny(warning, keys));
+}
+
+/**
+ * A warning quotes a key as Python does. With the quotes, 'pool' is not found in 'pool_size'.
+ * @param {string} warning
+ * @param {string[]} keys
+ */
+function namesAny(warning, keys) {
+  const unescaped = warning.replace(/\\(['\\])/g, "$1");
+  return keys.some((key) => unescaped.includes(`'${key}'`) || unescaped.includes(`"${key}"`));
+}
+
+/** @param {string[]} warnings */
+function joined(warnings) {
+  return shortened(warnings.join("; "));
 }
 
 /**
  * @param {Service} service
+ * @param {InstanceRecord[]} records
+ * @param {string[]} warnings
+ * @returns {Remark[]}
+ */
+function warningRemarks(service, records, warnings) {
+  return warnings.map((warning) => {
+    const share = shareIfSome(records.filter((record) => warningsIn(record).includes(warning)).length, service);
+    return { level: "warn", text: `${shortened(service.name)} warns${share}: ${shortened(warning)}` };
+  });
+}
+
+/**
+ * @param {Service} service
+ * @param {InstanceRecord[]} refusing
  * @param {string} what
  * @param {string} reason
  */
-function refusalText({ name }, what, reason) {
-  return `${shortened(name)} has refused ${what}${reason === "" ? "." : `: ${shortened(reason)}`}`;
+function refusalText(service, refusing, what, reason) {
+  const start = `${shortened(service.name)} has refused ${what}${shareIfSome(refusing.length, service)}`;
+  return reason === "" ? `${start}.` : `${start}: ${shortened(reason)}`;
+}
+
+/**
+ * Returns a remark for each saved key that the service blames.
+ * @param {Service} service
+ * @param {Save} save
+ * @returns {Remark[]}
+ */
+function ownRefusals(service, save) {
+  const records = recordsSince(service, save.revision);
+  const own = [...refusalsIn(records)].filter(([key]) => save.keys.includes(key));
+  return own.map(([key, reason]) => {
+    const refusing = records.filter((record) => record.refused_keys.includes(key));
+    const what = save.folder === undefined ? "this" : nameOf(key, save);
+    return { level: "bad", text: refusalText(service, refusing, what, reason) };
+  });
 }
 
 /**
  * Empty unless an instance has failed or is down although it knows of the save.
  * @param {Service} service
  * @param {Save} save
+ * @param {Readers | undefined} readers
  * @returns {Remark[]}
  */
-function failuresOf(service, save) {
-  const records = recordsSince(service, save.revision);
-  const refusals = [...refusalsIn(records)];
-  const own = refusals.filter(([key]) => save.keys.includes(key));
-  if (own.length > 0) {
-    return own.map(([key, reason]) => {
-      const what = save.folder === undefined ? "this" : nameOf(key, save);
-      return { level: "bad", text: refusalText(service, what, reason) };
-    });
-  }
-  if (refusals.length > 0) {
+function failuresOf(service, save, readers) {
+  const own = ownRefusals(service, save);
+  if (own.length > 0) return own;
+  const refusing = recordsSince(service, save.revision).filter((record) => record.refused_keys.length > 0);
+  if (refusing.length > 0) {
+    const refusals = [...refusalsIn(refusing)];
     const others = listOf(refusals.map(([key]) => nameOf(key, save)));
-    const text = refusalText(service, others, refusals.length === 1 ? refusals[0][1] : "");
-    const isHeldUp = records.some((record) => record.refused_keys.length > 0 && record.revision < save.revision);
+    const text = refusalText(service, refusing, others, refusals.length === 1 ? refusals[0][1] : "");
+    const isHeldUp = refusing.some((record) => record.revision < save.revision);
     const detail = isHeldUp ? "Your change has to wait until that is corrected." : "That happened after your change.";
     return [{ level: "bad", text, detail }];
   }
-  const failed = service.instances.filter(({ result, state }) => result === "failed" || state === "down");
+  const failed = service.instances.filter(hasFailed);
   if (failed.length === 0) return [];
-  const label = labelOf(failed[0]);
-  const alike = failed.filter((instance) => labelOf(instance) === label);
-  const text = `${shortened(service.name)} reports “${label}” ${shareOf(alike, service)}.`;
-  return [{ level: "bad", text, detail: reasonOf(failed[0]) }];
+  const [first] = failed;
+  const alike = failed.filter((instance) => labelOf(instance) === labelOf(first));
+  const text = `${shortened(service.name)} reports “${labelOf(first)}” ${shareOf(alike.length, service)}.`;
+  // The usual wording would say that the instance still serves.
+  const hasStopped = readers?.byName.get(first.name)?.hasStopped;
+  return [{ level: "bad", text, detail: hasStopped ? shortened(first.record?.reason ?? "") : reasonOf(first) }];
 }
 
 /**
  * @param {Service} service
  * @param {string[]} keys The saved keys that the service reads.
  * @param {Save} save
+ * @param {string[]} unrelatedWarnings
  * @returns {Remark}
  */
-function progressOf(service, keys, save) {
+function progressOf(service, keys, save, unrelatedWarnings) {
   const name = shortened(service.name);
-  const share = shareOf(service.instances.filter(({ result }) => result === "done"), service);
-  if (service.result === "done") {
+  const share = shareOf(service.instances.filter(({ result }) => result === "done").length, service);
+  const pending = service.instances.filter(({ result }) => result === "pending");
+  if (pending.length === 0) {
     const later = listOf(laterPrefixes(service, keys).map((prefix) => `“${shortened(prefix)}”`));
     const what = save.folder === undefined ? "this key" : "what you saved";
-    const detail = later && `It also reads ${later}, which may override ${what}.`;
-    return { level: "ok", text: `${name} is up to date ${share}.`, detail };
+    const details = [];
+    if (later !== "") details.push(`It also reads ${later}, which may override ${what}.`);
+    if (unrelatedWarnings.length > 0) details.push(`It has an earlier warning: ${joined(unrelatedWarnings)}`);
+    return { level: "ok", text: `${name} is up to date ${share}.`, detail: details.join(" ") };
   }
-  const labels = service.instances
-    .filter(({ result, state }) => result === "pending" && state !== "unconfirmed")
-    .map(labelOf);
+  const labels = pending.filter(({ state }) => state !== "unconfirmed").map(labelOf);
   const counts = Array.from(Map.groupBy(labels, String), ([label, alike]) => `${count(alike.length)} ${label}`);
   const detail = counts.length > 0 ? `Instances: ${counts.join(", ")}.` : "";
   return { level: "none", text: `Waiting for ${name} ${share}…`, detail, isPending: true };
@@ -245,16 +360,6 @@ function laterPrefixes(service, keys) {
     }
   }
   return [...later];
-}
-
-/**
- * Returns a text such as "(2 of 3)". Stopped instances do not count.
- * @param {Instance[]} some
- * @param {Service} service
- */
-function shareOf(some, { instances }) {
-  const running = instances.filter(({ result }) => result !== "empty");
-  return `(${count(some.length)} of ${count(running.length)})`;
 }
 
 /**

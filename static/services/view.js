@@ -12,6 +12,7 @@ import { count } from "../text.js";
 import { showCards } from "./cards.js";
 import { listRecords, readablePrefixes } from "./listing.js";
 import { servicesIn } from "./overview.js";
+import { SERVICES_PREFIX } from "./records.js";
 
 /** @import { Service } from "./overview.js" */
 /** @import { Item } from "./records.js" */
@@ -136,13 +137,13 @@ async function refresh() {
   timer = setTimeout(refresh, isShown() || quickReads.left > 0 ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
 }
 
-/** @param {Item[]} items */
+/** @param {Item[] | null} items Null if the node has refused to show them. */
 function show(items) {
   records = items;
-  services = servicesIn(items);
+  services = servicesIn(items ?? []);
   showInHeader(services.filter(({ needsAttention }) => needsAttention));
   showCards(services);
-  const mayRead = readablePrefixes().length > 0;
+  const mayRead = readablePrefixes(SERVICES_PREFIX).length > 0;
   byId("no-services").hidden = services.length > 0;
   setText("no-services-title", mayRead ? "No services yet" : "Your token may not read any service");
   byId("no-services-rights").hidden = mayRead;
@@ -161,7 +162,7 @@ function showOutOfDate(error) {
 
 /** @param {ErrorResponse} error */
 function showRefusal(error) {
-  show([]);
+  show(null);
   byId("no-services").hidden = true;
   // `readFailure` opens the token box. Another view may need no token, so it must not get that box.
   if (!isShown()) return;

@@ -1,6 +1,9 @@
-// The words for the state of an instance, and for its reason. Pure functions.
+// The words for the state of an instance, for its reason, and for a number of instances. Pure functions.
 
-/** @import { Instance } from "./overview.js" */
+import { count } from "../text.js";
+import { countRunning } from "./overview.js";
+
+/** @import { Instance, Service } from "./overview.js" */
 
 /** A limit for what one text of a record can put on the page. `cloudctl` itself writes less. */
 const MAX_CHARACTERS = 600;
@@ -33,6 +36,24 @@ export function reasonOf(instance) {
   if (isStopping && result === "pending") return STILL_STOPPING;
   const prefix = REASON_PREFIXES.get(labelOf(instance)) ?? "";
   return REASONS.get(state) ?? prefix + shortened(record?.reason ?? "");
+}
+
+/**
+ * Returns a text such as "(2 of 3)".
+ * @param {number} some
+ * @param {Service} service
+ */
+export function shareOf(some, service) {
+  return `(${count(some)} of ${count(countRunning(service))})`;
+}
+
+/**
+ * Returns a text such as " (2 of 3)", or nothing if a remark holds for all instances.
+ * @param {number} some
+ * @param {Service} service
+ */
+export function shareIfSome(some, service) {
+  return some < countRunning(service) ? ` ${shareOf(some, service)}` : "";
 }
 
 /** @param {string} text */

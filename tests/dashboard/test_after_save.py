@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import Any
 
 import pytest
 import pytest_twisted
@@ -19,7 +18,7 @@ from tests.dashboard.support.injections import MARKER, TEXTS
 from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.support.pairs_page import apply, begin, open_keys, preview, values_in
 from tests.dashboard.support.real_node import TOKEN, send, stored, until_diff
-from tests.dashboard.support.services_page import FAILED, publish, publish_on_fakes, record
+from tests.dashboard.support.services_page import FAILED, publish, publish_on_fakes, record, record_key
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns
@@ -31,12 +30,8 @@ REFUSED = {
     "reason": "'shop/pool' is wrong",
 }
 BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
-IGNORES_POOL = {"unknown_keys": ("shop/pool",)}
 WAITS = ["none", "Waiting for shop (0 of 1)…"]
 IS_CURRENT = ["ok", "shop is up to date (1 of 1)."]
-
-SAVED_AT = 50
-"""``record`` has checked at this revision."""
 
 COUNT_PAUSES = """{
     const {setTimeout} = window;
@@ -49,6 +44,13 @@ COUNT_PAUSES = """{
 }"""
 """Records the pauses between the reads of the services, and skips them."""
 IDLE_PAUSE_MS = 4000
+
+HOLD_READS = """{
+    const {setTimeout} = window;
+    window.setTimeout = (act, ms) => (act.name === "refresh" ? 0 : setTimeout(act, ms));
+    document.dispatchEvent(new Event("visibilitychange"));
+}"""
+"""Ends the regular reads of the services, after one more."""
 
 CUT_PREVIEWS = """{
     const {fetch} = window;
@@ -93,6 +95,10 @@ async def level_of(page: Page, element: str) -> str:
 async def row_marks(page: Page) -> dict[str, str]:
     marks = "[...document.querySelectorAll('.row-marks:not(:empty)')]"
     return dict(await page.evaluate(f"{marks}.map((one) => [one.closest('tr').cells[0].textContent, one.textContent])"))
+
+
+async def read_services_now(page: Page) -> None:
+    await page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
 
 async def open_pool(browser: Browser, node: Node) -> KeysPage:
@@ -331,106 +337,88 @@ async def test_only_a_check_after_the_save_counts(node: Node, browser: Browser) 
     assert not await keys.is_visible("key-undo")
 
 
-def item(service: str, instance: str, expires_in_s: int = 55, **fields: Any) -> dict[str, str]:
-    key = f"rollout/{service}/lock/instances/{instance}"
-    return {"key": key, "value": record(**fields).decode(), "expires_in": f"{expires_in_s}s"}
-
-
-def shop(*instances: dict[str, Any]) -> list[dict[str, str]]:
-    return [item("shop", f"web{number}", **fields) for number, fields in enumerate(instances)]
-
-
-OLD = {"checked_revision": SAVED_AT - 1}
-STOPPED = {"state": InstanceState.STOPPED}
-SILENT = {"expires_in_s": 29}
-REFUSES = "bad: shop has refused this: expected int"
-IGNORES = "No field of shop takes this key."
-
-# Each example has the records, the remarks after a save of shop/pool, and the lasting marks of that key.
-EXAMPLES = [
-    (shop({}, {}, {}, STOPPED), ["ok: shop is up to date (3 of 3)."], []),
-    (shop({}, OLD), ["none: Waiting for shop (1 of 2)…"], []),
-    (shop({}, SILENT), ["none: Waiting for shop (1 of 2)… Instances: 1 silent."], []),
-    (shop({"state": InstanceState.ON_TRIAL}), ["none: Waiting for shop (0 of 1)… Instances: 1 on trial."], []),
-    (shop(STOPPED), [], []),
-    (shop(FAILED | {"prefixes": ("blog/",)}), [], []),
-    (
-        shop({"prefixes": ("all/", "shop/", "eu/shop/")}),
-        ["ok: shop is up to date (1 of 1). It also reads “eu/shop/”, which may override this key."],
-        [],
-    ),
-    (shop(BLAMES_POOL, BLAMES_POOL, OLD), [REFUSES], [REFUSES]),
-    (shop(BLAMES_POOL | IGNORES_POOL), [REFUSES], [REFUSES]),
-    (shop(BLAMES_POOL | OLD), ["none: Waiting for shop (0 of 1)…"], []),
-    (shop(BLAMES_POOL | SILENT), ["none: Waiting for shop (0 of 1)… Instances: 1 silent."], []),
-    (
-        shop(BLAMES_POOL | {"refused_keys": ("shop/port",)}),
-        ["bad: shop has refused “shop/port”: expected int Your change has to wait until that is corrected."],
-        [],
-    ),
-    (
-        shop(BLAMES_POOL | {"refused_keys": ("shop/port",), "revision": SAVED_AT}),
-        ["bad: shop has refused “shop/port”: expected int That happened after your change."],
-        [],
-    ),
-    (
-        shop(REFUSED),
-        [
-            "bad: shop reports “refused” (1 of 1). "
-            "Still serves with earlier settings. The newest are invalid: 'shop/pool' is wrong"
-        ],
-        [],
-    ),
-    (
-        shop({}, {"state": InstanceState.DOWN, "reason": "status 1"}),
-        ["bad: shop reports “down” (1 of 2). Does not serve: status 1"],
-        [],
-    ),
-    (shop(IGNORES_POOL), [f"warn: {IGNORES}"], [f"warn: {IGNORES}"]),
-    (
-        shop(IGNORES_POOL | {"warning": "'shop/pool' may mean 'pools'."}),
-        [f"warn: {IGNORES} 'shop/pool' may mean 'pools'."],
-        [f"warn: {IGNORES} 'shop/pool' may mean 'pools'."],
-    ),
-    (
-        [item("blog", "a"), *shop(IGNORES_POOL)],
-        ["ok: blog is up to date (1 of 1).", f"none: {IGNORES}"],
-        [f"none: {IGNORES}"],
-    ),
-]
-
-REMARKS = """Promise.all(["remarks", "overview"].map((name) => import(`/static/services/${name}.js`)))
-    .then(([{marksOf, remarksOn}, {servicesIn}]) => {
-        const texts = (remarks) => remarks.map(({level, text, detail}) => `${level}: ${text} ${detail ?? ""}`.trim());
-        window.afterSave = (items, save) => texts(remarksOn(items, save));
-        window.marks = (items, key) => texts(marksOf(servicesIn(items), key));
-    })"""
-
-
 @pytest.mark.always
 @pytest_twisted.ensureDeferred
-async def test_the_remarks_say_only_what_the_records_prove(browser: Browser, nodes: FakeNodes) -> None:
-    page = await browser.open(nodes.url())
-    await page.evaluate(REMARKS)
-    save = {"keys": ["shop/pool"], "revision": SAVED_AT}
-    key = {"key": "shop/pool", "revision": SAVED_AT}
-    for items, after_save, marks in EXAMPLES:
-        assert await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save)})") == after_save
-        assert await page.evaluate(f"marks({json.dumps(items)}, {json.dumps(key)})") == marks
-        expiring = await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save | {'expires': True})})")
-        assert "up to date" not in " ".join(expiring)
+async def test_a_refusal_outlasts_its_service_and_the_undo_waits_for_it(node: Node, browser: Browser) -> None:
+    keys = await open_pool(browser, node)
+    page = keys.page
+    refusal = ["bad", "shop has refused this: expected int"]
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv:
+        with kv.settings(Shop, "shop/", service="shop"):
+            await keys.edit("many")
+            await until_remarks(page, refusal)
+        await read_services_now(page)
+        await until_remarks(page, refusal, ["warn", "1 of 1 instances of shop has stopped since."])
+        assert await level_of(page, "value-message") == "none"
+
+        await page.click("key-undo")
+        await keys.answer("yes")
+        await until_remarks(page, ["none", "Waiting for shop, which no longer runs…"])
+        with kv.settings(Shop, "shop/", service="shop"):
+            await until_remarks(page, IS_CURRENT)
 
 
-@pytest.mark.always
 @pytest_twisted.ensureDeferred
-async def test_a_deleted_folder_concerns_the_services_above_and_below_it(browser: Browser, nodes: FakeNodes) -> None:
-    page = await browser.open(nodes.url())
-    await page.evaluate(REMARKS)
-    prefixes = {"above": "eu/", "below": "eu/prod/shop/", "beside": "eu/production/"}
-    items = [item(service, "a", prefixes=(prefix,)) for service, prefix in prefixes.items()]
-    save = {"keys": [], "folder": "eu/prod/", "prefix": "eu/prod/", "revision": SAVED_AT}
-    remarks = await page.evaluate(f"afterSave({json.dumps(items)}, {json.dumps(save)})")
-    assert remarks == ["ok: above is up to date (1 of 1).", "ok: below is up to date (1 of 1)."]
+async def test_the_readers_are_those_of_the_moment_of_the_save(node: Node, browser: Browser) -> None:
+    publish(node, "blog", "a", record(**FAILED))
+    keys = await open_pool(browser, node)
+    page = keys.page
+    await page.until_text("services-alert", "blog")
+    await page.evaluate(HOLD_READS)
+    send(node, "DELETE", f"/kv/{record_key('blog', 'a')}")
+    for instance in "abc":
+        publish(node, "<b>shop", instance, record(checked_revision=10**6, newest_revision=1))
+    await keys.edit("9")
+    await until_remarks(page, ["ok", "<b>shop is up to date (3 of 3)."])
+
+    for instance in "ab":
+        send(node, "DELETE", f"/kv/{record_key('<b>shop', instance)}")
+    await read_services_now(page)
+    await until_remarks(page, ["warn", "2 of 3 instances of <b>shop have stopped since."])
+    assert (await level_of(page, "key-services"), await level_of(page, "value-message")) == ("warn", "none")
+    assert await keys.is_visible("key-undo")
+
+    for instance in "de":
+        publish(node, "<b>shop", instance, record(checked_revision=10**6, newest_revision=1))
+    await read_services_now(page)
+    await until_remarks(page, ["ok", "<b>shop is up to date (3 of 3)."])
+    assert await level_of(page, "value-message") == "ok"
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_error_in_on_change_is_amber_until_a_call_succeeds(node: Node, browser: Browser) -> None:
+    with (
+        Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv,
+        kv.settings(Shop, "shop/", service="shop", on_change=lambda shop: 1 / shop.pool),
+    ):
+        keys = await open_pool(browser, node)
+        await keys.edit("0")
+        revision = stored(node, "shop/pool")["revision"]
+        warning = f"shop warns: on_change has raised ZeroDivisionError for revision {revision}"
+        await until_remarks(keys.page, ["warn", warning])
+        assert await level_of(keys.page, "value-message") == "none"
+        await keys.edit("9")
+        await until_remarks(keys.page, IS_CURRENT)
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+@pytest_twisted.ensureDeferred
+async def test_a_folder_says_that_a_saved_key_has_changed_since(node: Node, browser: Browser, method: str) -> None:
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        table = FolderPage(await open_keys(browser, node))
+        page = table.page
+        await table.follow_link("shop/")
+        await page.click("folder-edit")
+        await table.change("pool", "9")
+        await table.add("<i>", "red")
+        await table.save()
+        await page.until_text("folder-services", "No field of shop takes “<i>”.")
+        send(node, "PUT", "/kv/shop/host", b"db-2")
+        send(node, method, "/kv/shop/%3Ci%3E", b"blue" if method == "PUT" else b"")
+        await read_services_now(page)
+        changed = ["warn", "“<i>” has changed since. The services now get that later change instead of yours."]
+        await until_remarks(page, changed, IS_CURRENT, element="folder-services")
+        assert await level_of(page, "pair-outcome") == "none"
 
 
 @pytest.mark.always
@@ -446,6 +434,9 @@ async def test_names_and_reasons_stay_text(browser: Browser, nodes: FakeNodes) -
     await until_remarks(page, ["bad", expected])
     await keys.edit("other")
     await until_remarks(page, ["bad", expected])
+    publish_on_fakes(nodes, "<b>shop", "a", record(**REFUSED | fields, warning="<img src=y>"))
+    await read_services_now(page)
+    await until_remarks(page, ["bad", expected], ["warn", "<b>shop warns: <img src=y>"])
     await FolderPage(keys).follow_link("shop/")
     assert await row_marks(page) == {"<img src=x>": expected}
     assert await page.evaluate("document.querySelectorAll('.remarks :not(p, span)').length") == 0
