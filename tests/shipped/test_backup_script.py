@@ -177,7 +177,7 @@ def test_the_script_warns_and_keeps_the_file_if_the_permanent_keys_vanish(machin
 @pytest.mark.parametrize("further", [(), (METRICS,)], ids=["without metrics", "with metrics"])
 def test_each_good_file_is_kept_once_and_an_empty_cluster_collects_nothing(machine: Path, further: tuple) -> None:
     def week(content: bytes) -> list[bool]:
-        return [warns_of(machine, content, *further, file=file) for file in (FILE, "my backups/Tue -n.age")]
+        return [warns_of(machine, content, *further, file=file) for file in (FILE, "my backups/Tue -n.age ")]
 
     folder = (machine / FILE).parent
     for _ in range(2):
