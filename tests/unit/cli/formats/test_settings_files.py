@@ -74,6 +74,12 @@ def test_keys_that_look_like_something_else_are_read_as_they_were(form: str, nam
     assert as_apply_reads(dump(form, settings(values))) == values
 
 
+@pytest.mark.parametrize("form", ["yaml", "json"])
+def test_keys_that_look_like_version_2_of_etcd_are_read_as_they_were(form: str) -> None:
+    values = {"action": b"get", "node/key": b"/a", "node/modifiedIndex": b"4", "node/dir": b"true"}
+    assert as_apply_reads(dump(form, settings(values))) == values
+
+
 GATEWAY_HEADER = {"cluster_id": "11", "member_id": "12", "revision": "7", "raft_term": "2"}
 
 
@@ -84,8 +90,10 @@ GATEWAY_HEADER = {"cluster_id": "11", "member_id": "12", "revision": "7", "raft_
         {"header": GATEWAY_HEADER, "kvs": [{"key": "YQ==", "value": "MQ==", "version": "3"}], "count": "1"},
         {"header": GATEWAY_HEADER},
         {"header": {"revision": 7}},
+        {"action": "get", "node": {"key": "/a", "value": "1", "modifiedIndex": 4, "createdIndex": 4}},
+        {"action": "get", "node": {"dir": True, "nodes": [{"key": "/a", "value": "1"}]}},
     ],
-    ids=["gateway", "gateway without keys", "etcdctl without keys"],
+    ids=["gateway", "gateway without keys", "etcdctl without keys", "key of version 2", "folder of version 2"],
 )
 def test_a_response_of_etcd_is_not_taken_for_settings(export: dict, indent: int | None) -> None:
     with pytest.raises(BadInput, match="export"):
