@@ -172,7 +172,9 @@ def _lost_folders(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     if lost := with_problem(nodes, "data_lost"):
         step = (
             "Stop no node before you have run cloudctl backup --stale --all FILE. "
-            f"Omit --all only if your token is refused. Then restart {names(lost)}."
+            "Omit --all only if your token is refused. If a majority has lost its files for good, "
+            f"go on with disaster recovery. Otherwise, stop {names(lost)}. Before the next start, put back "
+            "a data folder that was only moved or unmounted, and move aside one that has lost files or data."
         )
         yield Verdict("data_lost", "bad", "Data lost", quote(lost), step)
     if paused := with_problem(nodes, "folder_unreachable"):
