@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 
 from minicloud.raft.entries import Entry
 from minicloud.storage.errors import DiskUnavailable
@@ -165,13 +165,19 @@ class Log:
         """The segments in use, the oldest first. Read only."""
         return self._segments
 
-    def lost_segment(self) -> str:
-        """Return the path of a segment that somebody has removed, replaced or cut short; empty if
-        there is none.
+    def lost_segment(self, in_repair: Container[str] = ()) -> str:
+        """Return the path of a segment that somebody has removed, replaced or cut short, or "".
+
+        The segments with the paths ``in_repair`` may be too short. A segment that is cut during a
+        sync stays short, because the repair sends later writes to a new one.
         """
         if self._file is not None and not self._file.is_in_place():
             return self._segments[-1].path
-        return next((each.path for each in self._segments if not self._files.has(each.path, each.size)), "")
+        for segment in self._segments:
+            min_bytes = 0 if segment.path in in_repair else segment.size
+            if not self._files.has(segment.path, min_bytes):
+                return segment.path
+        return ""
 
     def check_end(self) -> None:
         """Call ``on_damage`` if the last synced record of the newest segment is gone.

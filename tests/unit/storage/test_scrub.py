@@ -87,3 +87,16 @@ def test_a_real_segment_that_is_emptied_is_found_at_the_next_sync(tmp_path):
     assert storage.scrubber.damaged_paths() == [path]
     assert storage.detect_lost_file() == ""
     storage.close()
+
+
+def test_a_segment_that_is_cut_during_a_sync_is_repaired_although_it_stays_short():
+    files = MemoryFiles()
+    storage = open_in_cluster(files, SEGMENT_BYTES)
+    append_synced(storage, entries(1, 2))
+    path = storage.scrubber.files_in_use()[-1].path
+    storage.append(entries(3, 4))
+    files.overwrite(path, b"")
+    storage.sync()
+    assert (storage.detect_lost_file(), storage.scrubber.damaged_paths()) == ("", [path])
+    files.lose(path)
+    assert storage.detect_lost_file().endswith(path)
