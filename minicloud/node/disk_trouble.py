@@ -152,7 +152,8 @@ class DiskTrouble:
                 f"The data of this node is lost: {path} was deleted, cut short, moved or replaced. "
                 "This node serves only reads with ?stale. If a majority has lost its data, "
                 "first save the keys from memory: cloudctl backup --stale --all FILE. "
-                "Omit --all only if your token is refused. Do not just restart this node: cloudctl status says what to do."
+                "Omit --all only if your token is refused. "
+                "Do not just restart this node: cloudctl status says what to do."
             )
             _log.error("{problem}", problem=problem)
             self._driver.halt_for_lost_data(problem)
