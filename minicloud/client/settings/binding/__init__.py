@@ -11,7 +11,9 @@ request.
 - ``scalars`` reads one value, and ``conversion`` builds the instance in a tree of ``slots``.
   ``validators`` decides which values go to pydantic's "before" validators unconverted.
 - ``defaults`` keeps the rest of a default model if keys set only a part of it, and ``generated``
-  keeps random defaults.
+  keeps random defaults. ``checking`` passes them to pydantic, and ``instances`` protects them from
+  a second validation.
 - ``causes`` traces a model's error to its keys, ``faults`` explains it without showing any value,
-  and ``hints`` names the field that a misspelt key resembles.
+  and ``hints`` names the field that a misspelt key resembles. ``surprises`` warns of keys that a
+  BaseSettings would not read by itself, or that it overrides.
 """

@@ -9,27 +9,32 @@ from __future__ import annotations
 
 import inspect
 import json
+import sys
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence, Set
 from enum import Enum
-from functools import partial
+from functools import cache, partial, reduce
 from itertools import groupby
+from operator import or_
 from typing import Any
 
 from attrs import evolve, field, frozen
 
 from minicloud.client.settings.binding import defaults, validators
 from minicloud.client.settings.binding.causes import build
+from minicloud.client.settings.binding.checking import run_check
 from minicloud.client.settings.binding.faults import REFUSALS, Fault
-from minicloud.client.settings.binding.fields import ModelField, set_argument
+from minicloud.client.settings.binding.fields import ModelField, model_validators_of, set_argument
 from minicloud.client.settings.binding.generated import Generated
 from minicloud.client.settings.binding.hints import hints_for_json, hints_for_keys
-from minicloud.client.settings.binding.matching import Entry, match_fields, match_item
+from minicloud.client.settings.binding.instances import changes_if_validated, damage_to, detached
+from minicloud.client.settings.binding.matching import Entry, match_fields, match_item, with_alias_noted
 from minicloud.client.settings.binding.model_types import DeclaredType, Form, narrowed_to_default
 from minicloud.client.settings.binding.names import Selection, entries_of
 from minicloud.client.settings.binding.nesting import nested_fields
 from minicloud.client.settings.binding.scalars import is_utf8, read_scalar, untyped
 from minicloud.client.settings.binding.slots import Attempt, Slot, SlotPath
+from minicloud.client.settings.binding.surprises import surprises_in
 
 
 @frozen(kw_only=True)
@@ -47,7 +52,7 @@ class Conversion:
     partly_unknown_keys: frozenset[str] = frozenset()
     """The keys whose JSON has a name that no field takes."""
     hints: tuple[str, ...] = ()
-    """One sentence for each unknown key that may be a misspelt one."""
+    """One sentence for each unknown key that may be a misspelt one, and for each surprise."""
 
 
 def convert(
@@ -82,6 +87,7 @@ def _convert(
         for layer, prefix in enumerate(values)
         if prefix not in may_be_empty and not any(entry.layer == layer and entry.key in used_keys for entry in accepted)
     ]
+    hints = [*hints_for_keys(model, unknown, selection.places), *hints_for_json(root), *surprises_in(root)]
     return Conversion(
         settings=root.value,
         fingerprint=root.fingerprint(),
@@ -89,7 +95,7 @@ def _convert(
         used_keys=used_keys,
         unknown_keys=frozenset(entry.key for entry in unknown),
         partly_unknown_keys=frozenset(entry.key for entry in left_over if entry.is_in_json),
-        hints=tuple(dict.fromkeys([*hints_for_keys(model, unknown, selection.places), *hints_for_json(root)])),
+        hints=tuple(dict.fromkeys(hints)),
     )
 
 
@@ -117,6 +123,7 @@ def _fill(slot: Slot) -> Slot:
         slot.source = ("none",)
         return slot
     slot.is_for_validator |= declared_type.parses_text
+    slot.has_own_check |= declared_type.has_own_check
     if slot.entries and (member := _named_member(declared_type, slot.entries[-1])) is not None:
         slot.value = slot.source = member
     elif validators.stays_unconverted(slot):
@@ -124,7 +131,9 @@ def _fill(slot: Slot) -> Slot:
         slot.source = ("unconverted", repr(slot.value))
         slot.attempt.unconverted[slot.field_path] = None
     elif declared_type.form is Form.UNION:
+        beaten_by_alias = [entry for entry in slot.left_over if entry.bypassed_alias]
         slot = _fill_union(slot)
+        slot.left_over += beaten_by_alias
     elif declared_type.can_be_folder and all(_is_folder(declared_type, entry) for entry in slot.entries):
         fill_folder = _fill_model if declared_type.form is Form.MODEL else _fill_dict
         fill_folder(slot)
@@ -134,7 +143,7 @@ def _fill(slot: Slot) -> Slot:
         slot.suspended_fault = slot.faults.pop()  # A validator may understand the text, such as "a,b".
         slot.value = slot.source = untyped(slot.entries[-1].value)
     for check in declared_type.checks:
-        build(slot, check, slot.value)
+        run_check(slot, check)
     return slot
 
 
@@ -151,13 +160,21 @@ def _drop_overridden(slot: Slot) -> None:
     kept: list[Entry] = []
     for _layer, group in groupby(slot.entries, lambda entry: entry.layer):
         entries = list(group)
-        whole = [entry for entry in entries if entry.rest is None]
-        is_folder = all(_is_folder(declared_type, entry) for entry in entries)
-        if len(whole) > 1 or (len(entries) > 1 and not is_folder):
+        if _are_duplicates(declared_type, entries) and any(entry.is_by_alias for entry in entries):
+            slot.left_over += [entry for entry in entries if entry.bypassed_alias]  # The alias wins.
+            entries = [entry for entry in entries if not entry.bypassed_alias]
+        if _are_duplicates(declared_type, entries):
             slot.refuse(f"the same {declared_type.name} is set more than once", "duplicate", entries)
+        is_folder = all(_is_folder(declared_type, entry) for entry in entries)
         merges = is_folder and kept and _is_folder(declared_type, kept[-1])
         kept = kept + entries if merges else entries
     slot.entries = kept
+
+
+def _are_duplicates(declared_type: DeclaredType, entries: Sequence[Entry]) -> bool:
+    """Return whether these entries of one layer cannot merge."""
+    whole = [entry for entry in entries if entry.rest is None]
+    return len(whole) > 1 or (len(entries) > 1 and not all(_is_folder(declared_type, entry) for entry in entries))
 
 
 def _is_folder(declared_type: DeclaredType, entry: Entry) -> bool:
@@ -248,7 +265,10 @@ def _fill_union(slot: Slot) -> Slot:
         has_tag = any(declared_type.is_tag for _field, declared_type in best.declared_type.fields)
         if isinstance(best.value, dict) and hasattr(best.declared_type.kind, "model_validate") and not has_tag:
             # If pydantic got the dict, it might choose another member, and drop some keys.
-            build(best, best.declared_type.kind.model_validate, best.value, strict=False)
+            run_check(best, partial(best.declared_type.kind.model_validate, strict=False))
+            if changes_if_validated(best.value):  # Then the dict is better, if it gives the same member.
+                again = _fill(slot.for_member(best.declared_type))
+                return again if _pydantic_choice(slot.declared_type, again.value) is type(best.value) else best
         return best
     json_value = untyped(entry.parsed())
     for member in sorted(slot.declared_type.members, key=lambda member: _distance(member, json_value)):
@@ -257,6 +277,16 @@ def _fill_union(slot: Slot) -> Slot:
             return tried
     _refuse_value(slot)
     return slot
+
+
+def _pydantic_choice(union: DeclaredType, arguments: Any) -> type | None:
+    """Return the model that pydantic makes of a dict for this union, or None if it refuses."""
+    kinds = [member.kind for member in union.alternatives if member.is_left_to_pydantic and member.can_be_folder]
+    try:
+        adapter = sys.modules["pydantic"].TypeAdapter(reduce(or_, kinds))
+        return type(adapter.validate_python(detached(arguments), strict=False))
+    except REFUSALS:
+        return None
 
 
 def _misfit(tried: Slot) -> tuple[int, ...]:
@@ -341,7 +371,9 @@ def _fill_model(slot: Slot) -> None:
     left_to_class = defaults.fields_left_to_class(model, slot.default)
     converted_again = defaults.fields_converted_again(model, slot.default)
     outer_environment = slot.environment if model.is_left_to_pydantic else ()
-    environment = [*outer_environment, *defaults.environment_of(model)]
+    sources = cache(partial(defaults.sources_of, model))  # A source may be slow, and is rarely needed.
+    has_inner_model = any(declared_type.can_be_folder for _each, declared_type in model.fields)
+    environment = [*outer_environment, *(sources() if has_inner_model else ())]
     arguments: dict[str, Any] = {}
     kept_defaults: dict[str, Any] = {}
     for each, declared_type in model.fields:
@@ -352,7 +384,7 @@ def _fill_model(slot: Slot) -> None:
             inner.declared_type = narrowed_to_default(declared_type, inner.default)
             inner = _fill(inner)
             set_argument(arguments, each.argument, inner.value)
-        elif each.name not in inherited and (kept := _kept_default(slot, inner, each)) is not None:
+        elif each.name not in inherited and (kept := _kept_default(slot, inner, each, sources)) is not None:
             kept_defaults[each.name] = kept
         elif each.name in left_to_class or defaults.environment_of_field(outer_environment, each):
             pass  # The model or an enclosing BaseSettings fills this field.
@@ -361,7 +393,8 @@ def _fill_model(slot: Slot) -> None:
                 f"expected {declared_type.name}, because {model.name} would convert its default twice", "missing"
             )
         elif each.name in inherited:
-            set_argument(arguments, each.argument, inherited[each.name])
+            inner.value = detached(inherited[each.name]) if model.is_left_to_pydantic else inherited[each.name]
+            set_argument(arguments, each.argument, inner.value)
         elif slot.default is defaults.UNKNOWN_DEFAULT:
             inner.refuse(
                 f"expected {declared_type.name}, because the default {model.name} cannot be computed", "missing"
@@ -373,15 +406,17 @@ def _fill_model(slot: Slot) -> None:
 
 
 def _build_model(slot: Slot, arguments: dict[str, Any], kept_defaults: Mapping[str, Any]) -> None:
-    kept_names = kept_defaults.keys() - defaults.fields_set_by_own_code(slot.declared_type, arguments, kept_defaults)
-    for each, _declared_type in slot.declared_type.fields:
-        if each.name in kept_names:
-            set_argument(arguments, each.argument, kept_defaults[each.name])
-    slot.source = slot.declared_type.kind
-    if slot.declared_type.is_left_to_pydantic:
+    model = slot.declared_type
+    kept_names = kept_defaults.keys() - defaults.fields_set_by_own_code(model, arguments, kept_defaults)
+    kept = [(each, kept_defaults[each.name]) for each, _declared_type in model.fields if each.name in kept_names]
+    slot.source = model.kind
+    if model.is_left_to_pydantic:
         slot.value = arguments
-    else:
-        build(slot, slot.declared_type.kind, **arguments)
+        slot.kept_defaults = kept
+        return
+    for each, default in kept:
+        set_argument(arguments, each.argument, default)
+    build(slot, model.kind, **arguments)
 
 
 def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
@@ -390,6 +425,8 @@ def _assign_to_fields(slot: Slot) -> defaultdict[str, list[Entry]]:
     preferred: dict[tuple[str, int], int] = {}
     for entry in _parts_of(slot):
         matches = match_fields(slot.declared_type, entry)
+        if slot.is_read_from_variables:
+            matches = [evolve(found, entry=with_alias_noted(slot.declared_type, entry, found)) for found in matches]
         all_matches.append(matches)
         if not matches:
             slot.left_over.append(entry)
@@ -418,28 +455,37 @@ def _generated_default(slot: Slot, each: ModelField) -> Any:
     return None if slot.generated is None else slot.generated.default_at(slot.path, each, slot.declared_type)
 
 
-def _kept_default(model: Slot, slot: Slot, each: ModelField) -> Any:
+def _kept_default(model: Slot, slot: Slot, each: ModelField, sources: Callable[[], list[Any]]) -> Any:
     """Return the argument that keeps the random default of an unset field, or else None."""
     is_made_by_class = slot.declared_type.form is Form.MODEL and (
         each.default_factory is slot.declared_type.kind or slot.environment
     )
-    kept = _with_kept_defaults(slot) if is_made_by_class else _kept_value(model, slot, each)
+    kept = _with_kept_defaults(slot, each) if is_made_by_class else _kept_value(model, slot, each, sources)
     if kept is not None and each.is_checked and not each.is_default_treated_as_argument:
         slot.attempt.has_kept_checked_default = True
         return kept if slot.attempt.keeps_checked_defaults else None
     return kept
 
 
-def _kept_value(model: Slot, slot: Slot, each: ModelField) -> Any:
+def _kept_value(model: Slot, slot: Slot, each: ModelField, sources: Callable[[], list[Any]]) -> Any:
     kept = _generated_default(slot, each)
-    if kept is None or defaults.is_set_by([*model.environment, *defaults.sources_of(model.declared_type)], each):
+    if kept is None or defaults.is_set_by([*model.environment, *sources()], each):
         return None  # An argument would override the variable.
     if isinstance(model.default, model.declared_type.kind) and not each.is_checked:
-        return getattr(model.default, each.name)  # The program had this value before a key set a part.
+        kept = detached(getattr(model.default, each.name))  # The program had this value before a key set a part.
+    elif each.is_default_treated_as_argument:
+        return kept
+    model_type = slot.declared_type
+    # Avoiding a second validation is better than undoing it: the outer validators see its result.
+    can_be_dict = model.declared_type.is_left_to_pydantic and type(kept) is model_type.kind
+    if can_be_dict and changes_if_validated(kept) and (arguments := defaults.arguments_for(model_type, kept)):
+        slot.damages = [damage_to(kept, arguments)]  # For example, a lock would be a new one.
+        return arguments
+    slot.value = kept  # The result must have this value, so ``run_check`` undoes any change.
     return kept
 
 
-def _with_kept_defaults(slot: Slot) -> Any:
+def _with_kept_defaults(slot: Slot, each: ModelField) -> Any:
     """Return a model that no key sets, if it has a random default at some depth, or else None."""
     # BaseSettings merges its variables only into a dict.
     can_merge = all(slot.declared_type.is_left_to_pydantic and isinstance(part, dict) for part in slot.environment)
@@ -448,4 +494,18 @@ def _with_kept_defaults(slot: Slot) -> Any:
     is_random = any(
         slot.generated.is_random(nested.field, nested.declared_type) for nested in nested_fields(slot.declared_type)
     )
-    return _fill(slot).value if is_random else None
+    if not is_random:
+        return None
+    kept = _fill(slot).value
+    model = slot.declared_type
+    has_after_validator = "after" in model_validators_of(model.kind).values()
+    if not (has_after_validator and isinstance(kept, dict)) or slot.environment:
+        return kept
+    # For a dict, that validator runs once in a BaseModel, and twice in an inner BaseSettings. For
+    # the factory, it runs twice only with ``validate_default``. So imitate the factory.
+    if each.is_default_treated_as_argument or model.options is not None:
+        run_check(slot, lambda arguments: model.kind(**arguments))
+        kept = slot.value
+    if each.is_default_treated_as_argument:
+        slot.value = None  # Without a value, ``run_check`` does not undo the second validation.
+    return kept

@@ -7,21 +7,36 @@ change it: the key ``db/port`` must never give the program another host.
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
-from copy import copy, deepcopy
 from typing import Any
 
 from typing_extensions import is_typeddict
 
 from minicloud.client.settings.binding.faults import REFUSALS
 from minicloud.client.settings.binding.fields import ModelField, is_pydantic, set_argument
+from minicloud.client.settings.binding.instances import (
+    ABSENT,
+    detached,
+    differing_parts,
+    is_equal,
+    is_same,
+    parts_of,
+    predict_damage,
+    validated,
+)
 from minicloud.client.settings.binding.model_types import DeclaredType
 
 UNKNOWN_DEFAULT = object()
 """Stands for a default model that we cannot compute, because its factory needs the other fields.
 The keys must then set all of that model's fields.
 """
+
+_MAX_SINGLE_PROBES = 32
+"""Each probe builds the whole model, so the fields of a larger model are probed in groups."""
+
+_PROBE_GROUPS = 8
+"""Neighbours go into different groups, because a field is often computed from its neighbours."""
 
 
 def default_of(each: ModelField, declared_type: DeclaredType) -> Any:
@@ -42,8 +57,8 @@ def fields_of_default(model: DeclaredType, default: Any) -> Mapping[str, Any]:
         return {}
     names = [each.name for each, _declared_type in model.fields if hasattr(default, each.name)]
     # pydantic would validate the class's own defaults if we passed them, which it usually does not.
-    given_names = getattr(default, "model_fields_set", names)
-    tags = [each.name for each, declared_type in model.fields if declared_type.is_tag]
+    given_names = getattr(default, "model_fields_set", set(names))
+    tags = {each.name for each, declared_type in model.fields if declared_type.is_tag}
     return {name: getattr(default, name) for name in names if name in given_names or name in tags}
 
 
@@ -58,13 +73,11 @@ def fields_converted_again(model: DeclaredType, default: Any) -> set[str]:
     values = fields_of_default(model, default)
     if not values or isinstance(default, dict):
         return set()
-    try:
-        rebuilt = _build(model, values)
-        changed = [name for name, value in values.items() if getattr(rebuilt, name) != value]
-        # Ignore a value that differs each time, such as a timestamp or an object without ``==``.
-        return {name for name in changed if getattr(_build(model, values), name) == getattr(rebuilt, name)}
-    except REFUSALS:  # The conversion reports this error, unless the keys avoid it.
-        return set()
+    rebuilt = _probe(model, values)
+    changed = [name for name in values if name in rebuilt and not is_equal(rebuilt[name], values[name])]
+    # Ignore a value that differs each time, such as a timestamp or an object without ``==``.
+    again = _probe(model, values) if changed else {}
+    return {name for name in changed if is_equal(again.get(name, ABSENT), rebuilt[name])}
 
 
 def fields_left_to_class(model: DeclaredType, default: Any) -> set[str]:
@@ -73,15 +86,51 @@ def fields_left_to_class(model: DeclaredType, default: Any) -> set[str]:
     If the class computes such a field, like a URL from the host, the field then follows the keys.
     """
     values = fields_of_default(model, default)
+    # pydantic needs the tag to choose the class.
+    candidates = [each for each, declared_type in model.fields if each.name in values and not declared_type.is_tag]
+    groups = deque(_first_groups(model, candidates, values))
     left: set[str] = set()
-    for each, declared_type in model.fields:
-        if each.name in values and not declared_type.is_tag:  # pydantic needs the tag to choose the class.
-            tried = left | {each.name}
-            with suppress(*REFUSALS):
-                rebuilt = _build(model, {name: value for name, value in values.items() if name not in tried})
-                if all(getattr(rebuilt, name) == values[name] for name in tried):
-                    left = tried
+    while groups:
+        group = groups.popleft()
+        tried = left | {each.name for each in group}
+        rebuilt = _probe(model, values, without=tried)
+        same = {name for name in tried if is_equal(rebuilt.get(name, ABSENT), values[name])}
+        if same == tried:
+            left = tried
+        elif len(group) > 1:
+            groups.extend(_smaller_groups(group, rebuilt, same))
     return left
+
+
+def _first_groups(model: DeclaredType, fields: list[ModelField], values: Mapping[str, Any]) -> list[list[ModelField]]:
+    """Return the groups of fields that one probe each leaves to the class."""
+    if len(fields) <= _MAX_SINGLE_PROBES:
+        return [[each] for each in fields]
+    usual, unusual = [], []
+    for each in fields:
+        if not each.is_required and _is_class_default(each, values[each.name]):
+            usual.append(each)
+        elif not each.is_required or _may_add_arguments(model):
+            unusual.append(each)
+    groups = [usual, *(unusual[start::_PROBE_GROUPS] for start in range(_PROBE_GROUPS))]
+    return [group for group in groups if group]
+
+
+def _smaller_groups(group: list[ModelField], rebuilt: Mapping[str, Any], same: set[str]) -> list[list[ModelField]]:
+    """Return the parts of a failed group that may still be left to the class."""
+    different = [each for each in group if each.name not in same]
+    if not rebuilt or not different:  # The probe does not tell which field was missed.
+        return [group[::2], group[1::2]]
+    computed = [[each] for each in different if not _is_class_default(each, rebuilt.get(each.name))]
+    unchanged = [each for each in group if each.name in same]
+    return [unchanged, *computed] if unchanged else computed
+
+
+def _is_class_default(each: ModelField, value: Any) -> bool:
+    try:
+        return is_equal(value, each.default if each.default_factory is None else each.default_factory())
+    except REFUSALS:  # This factory needs the other fields.
+        return False
 
 
 def fields_set_by_own_code(model: DeclaredType, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
@@ -89,24 +138,53 @@ def fields_set_by_own_code(model: DeclaredType, arguments: Mapping[str, Any], na
 
     Its own ``__init__`` or a "before" validator may fill in a signing key from a vault.
     """
-    has_own_init = not getattr(model.kind.__init__, "__module__", "pydantic").startswith("pydantic")
-    if not names or not is_pydantic(model.kind) or not (model.reads_its_input or has_own_init):
+    if not names or not is_pydantic(model.kind) or not _may_add_arguments(model):
         return set()
     try:
-        one, other = model.kind(**deepcopy(arguments)), model.kind(**deepcopy(arguments))
+        one, other = model.kind(**detached(arguments)), model.kind(**detached(arguments))
         return {name for name in names if getattr(one, name) == getattr(other, name)}
     except REFUSALS:  # The conversion reports this error, unless an enclosing model avoids it.
         return set()
 
 
-def _build(model: DeclaredType, values: Mapping[str, Any]) -> Any:
+def _may_add_arguments(model: DeclaredType) -> bool:
+    """Return whether a pydantic model has its own ``__init__``, or a "before" validator."""
+    has_own_init = not getattr(model.kind.__init__, "__module__", "pydantic").startswith("pydantic")
+    return is_pydantic(model.kind) and (model.reads_its_input or has_own_init)
+
+
+def _probe(model: DeclaredType, values: Mapping[str, Any], without: Collection[str] = ()) -> dict[str, Any]:
+    """Build a model from copies of the values, and return its fields. Return none if it refuses.
+
+    The conversion reports such an error, unless the keys avoid it.
+    """
+    passed = detached({name: value for name, value in values.items() if name not in without})
+    damages = list(predict_damage(passed)) if model.is_left_to_pydantic else []
     arguments: dict[str, Any] = {}
     for each, _declared_type in model.fields:
-        if each.name in values:
-            value = values[each.name]
-            # The constructor may change a collection in place.
-            set_argument(arguments, each.argument, copy(value) if isinstance(value, list | dict | set) else value)
-    return model.kind(**arguments)
+        if each.name in passed:
+            set_argument(arguments, each.argument, passed[each.name])
+    try:
+        instance = model.kind(**arguments)
+        for damage in damages:  # So will the conversion.
+            damage.undo(instance)
+        return {name: getattr(instance, name) for name in values if hasattr(instance, name)}
+    except REFUSALS:
+        return {}
+
+
+def arguments_for(model: DeclaredType, instance: Any) -> dict[str, Any] | None:
+    """Return a dict from which pydantic builds the fields of an instance again, if we find one."""
+    given_values, values = fields_of_default(model, instance), parts_of(instance)
+    omitted = fields_left_to_class(model, instance) | differing_parts(values, parts_of(validated(model.kind, instance)))
+    arguments: dict[str, Any] = {}
+    for each, _declared_type in model.fields:
+        is_needed = each.name in given_values or each.default_factory is not None
+        if is_needed and each.name in values and each.name not in omitted:
+            set_argument(arguments, each.argument, values[each.name])
+    rebuilt = parts_of(validated(model.kind, arguments))
+    is_exact = all(is_same(values.get(each.name), rebuilt.get(each.name, ABSENT)) for each, _type in model.fields)
+    return arguments if is_exact else None
 
 
 # BaseSettings
@@ -115,7 +193,7 @@ def _build(model: DeclaredType, values: Mapping[str, Any]) -> Any:
 def sources_of(declared_type: DeclaredType) -> list[Any]:
     """Return what a BaseSettings finds by itself, with one dict for each of its sources.
 
-    Its arguments override these sources. So we must not pass a default for a field that they set.
+    Its arguments usually override these sources. So we pass no default for a field that they set.
     """
     try:
         _arguments, sources = _chosen_sources(declared_type.kind)
@@ -124,9 +202,13 @@ def sources_of(declared_type: DeclaredType) -> list[Any]:
         return []
 
 
-def environment_of(declared_type: DeclaredType) -> list[Any]:
-    """Return ``sources_of`` a model, if they matter for an inner model. A source may be slow."""
-    return sources_of(declared_type) if any(inner.can_be_folder for _each, inner in declared_type.fields) else []
+def sources_before_arguments(declared_type: DeclaredType) -> list[Any]:
+    """Return ``sources_of`` a model, but only those that override its arguments."""
+    try:
+        arguments, sources = _chosen_sources(declared_type.kind)
+        return [source() for source in sources[: sources.index(arguments)]]
+    except REFUSALS:  # The model's constructor meets the same error.
+        return []
 
 
 def ignores_arguments(declared_type: DeclaredType) -> bool:

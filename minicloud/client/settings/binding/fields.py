@@ -6,6 +6,7 @@ pydantic is optional, so this module recognizes its models by their documented a
 from __future__ import annotations
 
 import dataclasses
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Literal, get_type_hints
 
@@ -70,7 +71,7 @@ def set_argument(arguments: dict[str, Any], path: Sequence[str], value: Any) -> 
     if len(path) > 1:
         set_argument(arguments.setdefault(path[0], {}), path[1:], value)
     elif path:
-        arguments[path[0]] = value
+        arguments[sys.intern(path[0])] = value  # Otherwise, a call compares it with each parameter's text.
 
 
 def is_pydantic(kind: object) -> bool:
@@ -88,6 +89,14 @@ def model_validators_of(model: Any) -> dict[str, str]:
         name: "before" if each.info.mode == "before" else "root" for name, each in decorators.root_validators.items()
     }
     return {name: each.info.mode for name, each in decorators.model_validators.items()} | older
+
+
+def has_own_check(model: Any) -> bool:
+    """Return whether the program's own code runs when pydantic builds this model."""
+    names = ["__post_init__", "model_post_init", *(["__init__"] if is_pydantic(model) else [])]
+    modules = [getattr(getattr(model, name, None), "__module__", None) for name in names]
+    packages = {module.partition(".")[0] for module in modules if module}
+    return bool(packages - {"pydantic", "pydantic_settings"} or model_validators_of(model))
 
 
 def is_built_by_pydantic(model: type) -> bool:
@@ -134,6 +143,7 @@ def fields_of(model: type) -> list[ModelField]:
 
 def _dataclass_fields(model: type) -> Iterator[ModelField]:
     hints = get_type_hints(model, include_extras=True)
+    is_for_pydantic = is_built_by_pydantic(model)
     for each in dataclasses.fields(model):
         if _is_pydantic_field(each.default):
             yield evolve(_pydantic_field(model, each.name, each.default, {}), annotation=hints[each.name])
@@ -146,6 +156,7 @@ def _dataclass_fields(model: type) -> Iterator[ModelField]:
                 is_required=each.default is dataclasses.MISSING and factory is None,
                 default=each.default,
                 default_factory=factory,
+                is_default_treated_as_argument=not is_for_pydantic,
             )
     for name, hint in hints.items():
         if isinstance(hint, dataclasses.InitVar):

@@ -13,6 +13,7 @@ from uuid import UUID
 
 from minicloud.client.settings.binding.faults import REFUSALS
 from minicloud.client.settings.binding.fields import ModelField
+from minicloud.client.settings.binding.instances import detached
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.scalars import is_text_type
 
@@ -21,7 +22,8 @@ class Generated:
     """The first results of the factories that give another text or UUID each time."""
 
     def __init__(self) -> None:
-        self._values: dict[tuple[object, ...], Any] = {}
+        self._results: dict[tuple[object, ...], tuple[Any, Any] | None] = {}
+        """For each path, the result that is kept, and the second one that has differed from it."""
         self._is_random: dict[object, bool] = {}
         """For each factory that has been tried."""
 
@@ -31,29 +33,31 @@ class Generated:
             return False
         identity = (id(each.default_factory), each.name, declared_type.name)  # A factory may be unhashable.
         if identity not in self._is_random:
-            self._is_random[identity] = _random_result(each, declared_type) is not None
+            self._is_random[identity] = _random_results(each, declared_type) is not None
         return self._is_random[identity]
 
     def default_at(self, path: tuple[object, ...], each: ModelField, declared_type: DeclaredType) -> Any:
         """Return the default that the field at a path keeps, or None if it is left to its class.
 
         If a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
+        Each call returns another copy of it, because validators may change it.
         """
         if each.default_factory is None or each.default_factory is declared_type.kind:
             return None
-        if path not in self._values:
-            self._values[path] = _random_result(each, declared_type)
-        return self._values[path]
+        if path not in self._results:
+            self._results[path] = _random_results(each, declared_type)
+        results = self._results[path]
+        return None if results is None else detached(*results)
 
 
-def _random_result(each: ModelField, declared_type: DeclaredType) -> Any:
+def _random_results(each: ModelField, declared_type: DeclaredType) -> tuple[Any, Any] | None:
     if each.default_factory is None or not _may_be_random(declared_type):
         return None
     try:
         one, other = each.default_factory(), each.default_factory()
         # pydantic validates an argument, but usually not a default, which may have any type.
         can_be_passed = each.is_default_treated_as_argument or _is_instance(one, declared_type)
-        return one if can_be_passed and _differ_at_random(declared_type, one, other) else None
+        return (one, other) if can_be_passed and _differ_at_random(declared_type, one, other) else None
     except REFUSALS:  # A factory that takes the other fields must follow them.
         return None
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from bisect import bisect
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from minicloud.client.settings.binding.matching import Entry, match_item, match_names
@@ -13,7 +15,7 @@ from minicloud.client.settings.binding.slots import Slot
 from minicloud.client.settings.binding.variables import variables_of
 
 _MAX_COMPARED_KEYS = 2000
-"""Each unknown key is compared with each field, which takes about a second for this many keys."""
+"""Comparing this many unknown keys with the fields can take about a second."""
 
 _MIN_SIMILARITY = 0.85
 """The share of its characters that a name must have in common with the name of a field."""
@@ -22,33 +24,82 @@ _SHORT_NAME_LENGTH = 6
 _MIN_SIMILARITY_IF_SHORT = 0.75
 """One wrong character is a larger share of a short name, as in ``prot`` for ``port``."""
 
+_MAX_EXHAUSTIVE = 30
+"""Each unknown name is compared with each field, unless there are more than this many of both."""
+
+_NEIGHBOURS = 2
+"""Otherwise, it is compared with the names that are one typo away, and with this many names on each
+side of it in the alphabet.
+"""
+
+_MAX_INDEXED_LENGTH = 200
+"""A name in JSON may have megabytes, and its variants would need the square of that."""
+
+
+class _UnsetFields:
+    """Finds the field whose name is most similar to an unknown one."""
+
+    def __init__(self, paths_by_name: Mapping[str, Path], unknown_count: int) -> None:
+        self._paths_by_name = paths_by_name
+        self._names = sorted(paths_by_name)
+        self._names_by_variant: defaultdict[str, list[str]] = defaultdict(list)
+        """Empty if each name is compared."""
+        if min(len(paths_by_name), unknown_count) > _MAX_EXHAUSTIVE:
+            for name in self._names:
+                for variant in _variants_of(name):
+                    self._names_by_variant[variant].append(name)
+
+    def most_similar(self, name: str) -> str:
+        """Return the field's path, such as ``db.port``. It is empty if no field is similar."""
+        cutoff = _MIN_SIMILARITY_IF_SHORT if len(name) <= _SHORT_NAME_LENGTH else _MIN_SIMILARITY
+        variable = as_variable(name)
+        closest = difflib.get_close_matches(variable, self._candidates(variable), n=1, cutoff=cutoff)
+        return ".".join(self._paths_by_name[closest[0]]) if closest else ""
+
+    def _candidates(self, name: str) -> Collection[str]:
+        if not self._names_by_variant:
+            return self._names
+        place = bisect(self._names, name)
+        neighbours = self._names[max(place - _NEIGHBOURS, 0) : place + _NEIGHBOURS]
+        variants = _variants_of(name) if len(name) <= _MAX_INDEXED_LENGTH else ()
+        return set(neighbours).union(*(self._names_by_variant.get(variant, ()) for variant in variants))
+
+
+def _variants_of(name: str) -> set[str]:
+    """Return a name, and the name without each character. Names one typo apart share a variant."""
+    return {name, *(name[:position] + name[position + 1 :] for position in range(len(name)))}
+
 
 def hints_for_keys(model: DeclaredType, unknown: Sequence[Entry], places: SetPlaces) -> Iterator[str]:
     """Say which unknown keys resemble a field that their prefix and later ones leave unset."""
     for layer, entries in groupby(unknown[:_MAX_COMPARED_KEYS], lambda entry: entry.layer):
-        unset_by_model: dict[tuple[DeclaredType, Path], dict[str, Path]] = {}  # There may be thousands of keys.
+        unset_by_model: dict[tuple[DeclaredType, Path], _UnsetFields] = {}  # There may be thousands of keys.
         for entry in entries:
             for inner, path, name in _models_on_the_way(model, entry, ()):
                 if (inner, path) not in unset_by_model:
-                    unset_by_model[inner, path] = _unset_fields(inner, path, places, layer)
-                if similar := _most_similar(name, unset_by_model[inner, path]):
-                    yield f"{entry.key!r} does not set the similar field {'.'.join(similar)}"
+                    unset_by_model[inner, path] = _UnsetFields(_unset_fields(inner, path, places, layer), len(unknown))
+                if similar := unset_by_model[inner, path].most_similar(name):
+                    yield f"{entry.key!r} does not set the similar field {similar}"
                     break
 
 
 def hints_for_json(root: Slot) -> Iterator[str]:
     """Say the same of the names inside JSON, without showing them: they are a part of a value."""
     for slot in root.all_slots():
-        for entry in slot.left_over:
-            if entry.is_in_json and slot.declared_type.form is Form.MODEL:
-                unset = {
-                    as_variable(name): (slot.declared_type.name, each.name)
-                    for each, _declared_type in slot.declared_type.fields
-                    if all(other.layer < entry.layer for other in slot.of_field(each).entries)
-                    for name in each.folded_names
-                }
-                if similar := _most_similar(entry.name, unset):
-                    yield f"a name in the JSON of {entry.key!r} does not set the similar field {'.'.join(similar)}"
+        if slot.declared_type.form is not Form.MODEL or not slot.inner:
+            continue
+        unknown = [entry for entry in slot.left_over if entry.is_in_json]
+        for layer, entries in groupby(unknown, lambda entry: entry.layer):
+            paths_by_name = {
+                as_variable(name): (slot.declared_type.name, each.name)
+                for each, _declared_type in slot.declared_type.fields
+                if all(other.layer < layer for other in slot.of_field(each).entries)
+                for name in each.folded_names
+            }
+            unset = _UnsetFields(paths_by_name, len(unknown))
+            for entry in entries:
+                if similar := unset.most_similar(entry.name):
+                    yield f"a name in the JSON of {entry.key!r} does not set the similar field {similar}"
 
 
 def _models_on_the_way(
@@ -78,9 +129,3 @@ def _unset_fields(model: DeclaredType, start: Path, places: SetPlaces, layer: in
 
 def _are_all_before(layers: Iterable[int], layer: int) -> bool:
     return all(other < layer for other in layers)
-
-
-def _most_similar(name: str, paths_by_name: Mapping[str, Path]) -> Path | None:
-    cutoff = _MIN_SIMILARITY_IF_SHORT if len(name) <= _SHORT_NAME_LENGTH else _MIN_SIMILARITY
-    closest = difflib.get_close_matches(as_variable(name), paths_by_name, n=1, cutoff=cutoff)
-    return paths_by_name[closest[0]] if closest else None

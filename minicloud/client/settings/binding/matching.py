@@ -6,7 +6,7 @@ field ``db`` takes ``DB__``, and the field ``port`` of the inner model takes the
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from attrs import evolve, field, frozen
@@ -37,11 +37,20 @@ class Entry:
     """The fields and items that the entry leads to, if it does not have their usual name."""
     options: SettingsOptions | None = None
     """Those of the BaseSettings that would read this key as a variable."""
+    has_used_alias: bool = False
+    """Whether the name has matched some field by the alias that a BaseSettings reads."""
+    bypassed_alias: str = ""
+    """The warning, if the name has matched a field that a BaseSettings reads only by its alias."""
 
     @property
     def name(self) -> str:
         """``rest``, or empty once the entry has reached its field."""
         return self.rest or ""
+
+    @property
+    def is_by_alias(self) -> bool:
+        """Whether the name has used an alias, and has bypassed none."""
+        return self.has_used_alias and not self.bypassed_alias
 
     def routed_to(self, route: tuple[str, ...]) -> Entry:
         """Return an entry that leads to these fields and items, whatever its name is."""
@@ -115,16 +124,11 @@ def match_names(model: DeclaredType, entry: Entry) -> Iterator[FieldMatch]:
     """Yield the fields with whose names the entry begins, even if they do not take the rest."""
     if entry.route:
         inner = entry.routed_to(entry.route[1:])
-        yield from (
-            FieldMatch(each, declared_type, inner)
-            for each, declared_type in model.fields
-            if each.name == entry.route[0]
-        )
+        for each, declared_type in model.fields_named(entry.route[:1]):
+            if each.name == entry.route[0]:
+                yield FieldMatch(each, declared_type, inner)
         return
-    folded_rest = folded(entry.name)
-    for each, declared_type in [
-        (each, declared_type) for each, declared_type in model.fields if folded_rest.startswith(each.folded_names)
-    ]:
+    for each, declared_type in model.fields_named(starts_of(entry.name, _SEPARATORS)):
         for name in dict.fromkeys((*each.aliases, each.name)):
             for prefix in dict.fromkeys(("", each.env_prefix)):
                 after = _after(prefix + name, entry)
@@ -133,6 +137,16 @@ def match_names(model: DeclaredType, entry: Entry) -> Iterator[FieldMatch]:
                     yield FieldMatch(
                         each, declared_type, after, name, has_env_prefix=bool(prefix), is_declared=is_declared
                     )
+
+
+def starts_of(name: str, separators: Iterable[str]) -> Iterator[str]:
+    """Yield a name, and each start of it that a separator follows: ``a/b`` yields ``a``, too."""
+    yield name
+    for separator in filter(None, separators):
+        end = name.find(separator)
+        while end >= 0:
+            yield name[:end]
+            end = name.find(separator, end + 1)
 
 
 def _has_longer_delimiter(model: DeclaredType, tail: str) -> bool:
@@ -147,6 +161,24 @@ def _is_declared(model: DeclaredType, each: ModelField, name: str) -> bool:
         folded(name.partition("/")[0]) == folded(options.prefix_for(is_alias=declared.is_alias) + declared.name)
         for declared in each.declared_names
     )
+
+
+def with_alias_noted(model: DeclaredType, entry: Entry, found: FieldMatch) -> Entry:
+    """Return the entry of a match in a BaseSettings, and note whether it has used a needed alias.
+
+    pydantic-settings ignores ``PORT`` for ``port: int = Field(alias="POSTGRES_PORT")``. We do not.
+    """
+    each = found.field
+    if not all(declared.is_alias for declared in each.declared_names):
+        return found.entry
+    if entry.route or found.is_declared or (found.name in each.aliases and not found.has_env_prefix):
+        return evolve(found.entry, has_used_alias=True)
+    if entry.is_in_json or not entry.name[: len(found.whole_name)].isupper():
+        return found.entry
+    prefix = model.options.prefix_for(is_alias=True) if model.options else ""
+    alias = prefix + each.declared_names[0].name
+    warning = f"{entry.key!r} sets {model.name}.{each.name}, which pydantic-settings reads only as {alias}"
+    return evolve(found.entry, bypassed_alias=warning)
 
 
 def _rank(found: FieldMatch, entry: Entry) -> tuple[int, ...]:

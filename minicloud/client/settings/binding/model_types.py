@@ -7,9 +7,10 @@ then, and not at some later change of the keys.
 from __future__ import annotations
 
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, MutableSequence, Sequence, Set
 from enum import Enum, Flag, auto
-from functools import partial
+from functools import cached_property, partial
 from types import NoneType, UnionType
 from typing import (
     Annotated,
@@ -35,6 +36,8 @@ from minicloud.client.settings.binding.faults import list_choices
 from minicloud.client.settings.binding.fields import (
     ModelField,
     fields_of,
+    folded,
+    has_own_check,
     is_built_by_pydantic,
     is_model,
     is_pydantic,
@@ -43,6 +46,7 @@ from minicloud.client.settings.binding.fields import (
 from minicloud.client.settings.binding.options import SettingsOptions, options_of
 
 _PARSING_VALIDATORS = {"BeforeValidator", "PlainValidator", "WrapValidator"}
+_VALIDATORS = {"AfterValidator", *_PARSING_VALIDATORS}
 
 
 class Form(Enum):
@@ -82,6 +86,8 @@ class DeclaredType:
     """Whether a pydantic validator sees the value before its type is checked."""
     reads_its_input: bool = False
     """Whether this is a pydantic model with such a validator for all of its fields together."""
+    has_own_check: bool = False
+    """Whether pydantic may show the value to the program's own code, such as any validator."""
     options: SettingsOptions | None = None
     """Set for a BaseSettings."""
     checks: Sequence[Callable[[Any], Any]] = ()
@@ -127,6 +133,24 @@ class DeclaredType:
         if self.form is Form.UNION:
             return any(member.can_be_folder for member in self.members)
         return self.form in (Form.ANY, Form.DICT, Form.MODEL)
+
+    def fields_named(self, names: Iterable[str]) -> list[tuple[ModelField, DeclaredType]]:
+        """Return the fields that have one of these names or aliases in any spelling, in order."""
+        positions = {position for name in names for position in self._positions_by_name.get(folded(name), ())}
+        return [self.fields[position] for position in sorted(positions)]
+
+    @cached_property
+    def _positions_by_name(self) -> Mapping[str, Sequence[int]]:
+        positions = defaultdict(list)
+        for position, (each, _declared_type) in enumerate(self.fields):
+            for name in {*each.folded_names, *(folded(declared.name) for declared in each.declared_names)}:
+                positions[name].append(position)
+        return positions
+
+    @cached_property
+    def names_by_argument(self) -> Mapping[object, str]:
+        """The name of the first field for each last part of an ``argument``."""
+        return {each.argument[-1]: each.name for each, _declared_type in reversed(self.fields) if each.argument}
 
 
 ANY = DeclaredType(Form.ANY, object, "Any", allows_none=True)
@@ -228,7 +252,12 @@ class _Scope:
         declared_type = self.describe(annotation)
         constraints = [partial(_check_constraint, note) for note in notes if isinstance(note, msgspec.Meta)]
         parses_text = declared_type.parses_text or bool(note_names & _PARSING_VALIDATORS)
-        return evolve(declared_type, checks=(*declared_type.checks, *constraints), parses_text=parses_text)
+        return evolve(
+            declared_type,
+            checks=(*declared_type.checks, *constraints),
+            parses_text=parses_text,
+            has_own_check=declared_type.has_own_check or bool(note_names & _VALIDATORS),
+        )
 
     def _union(self, alternatives: Sequence[Any]) -> DeclaredType:
         members = [self.describe(each) for each in alternatives if each not in (NoneType, msgspec.UnsetType)]
@@ -254,9 +283,12 @@ class _Scope:
             fields = self.known_fields[identity] = []
             for each in fields_of(model):
                 declared_type = inside.describe(each.annotation)
-                fields.append((each, evolve(declared_type, parses_text=declared_type.parses_text or each.parses_text)))
+                parses_text = declared_type.parses_text or each.parses_text
+                is_checked = declared_type.has_own_check or each.is_checked
+                fields.append((each, evolve(declared_type, parses_text=parses_text, has_own_check=is_checked)))
         if getattr(model, "__pydantic_root_model__", False):  # It is written like its only field.
-            return next((declared_type for _root, declared_type in fields), ANY)
+            root = next((declared_type for _root, declared_type in fields), ANY)
+            return evolve(root, has_own_check=True) if has_own_check(model) else root
         return DeclaredType(
             Form.MODEL,
             model,
@@ -264,6 +296,7 @@ class _Scope:
             fields=fields,
             is_left_to_pydantic=is_left_to_pydantic,
             reads_its_input=any(mode in ("before", "wrap") for mode in model_validators_of(model).values()),
+            has_own_check=has_own_check(model),
             options=options_of(model),
         )
 

@@ -29,7 +29,7 @@ from minicloud.client.settings.binding.nesting import (
     destinations_of,
     nested_fields,
 )
-from minicloud.client.settings.binding.variables import Variable, variables_of
+from minicloud.client.settings.binding.variables import DefaultModel, Variable, variables_for, variables_of
 
 
 def entries_of(values: Mapping[str, Mapping[str, bytes]]) -> list[Entry]:
@@ -72,6 +72,7 @@ class Selection:
         self._assumes_other_keys = assumes_other_keys
         self._fields_by_key: defaultdict[tuple[int, str], set[str]] = defaultdict(set)
         """For each layer and key, the outermost fields that have accepted it."""
+        self._default_models: dict[NestedField, DefaultModel] = {}
         foreign = _foreign_entries(model, entries)
         own = [entry for entry in entries if entry not in foreign]
         for entry in own:
@@ -107,23 +108,24 @@ class Selection:
         return self._assumes_other_keys or self.places.can_reach(nested)
 
     def _accept_variables(self, entries: Sequence[Entry]) -> None:
-        variables = variables_of(self._model)
-        if not variables:
+        if not variables_of(self._model):
             return
         usual_fields = {entry: set(self._fields_of(entry)) for entry in entries}
         # A variable sets every field that declares it, but YAML's "port" is only for one field.
-        names = {entry: entry.name.lower() for entry in entries if entry.name.isupper() or not usual_fields[entry]}
-        for variable in variables:
-            start = variable.name.lower()
-            for entry in [entry for entry, name in names.items() if name.startswith(start)]:
-                if not usual_fields[entry] or variable.shares(entry, usual_fields[entry]):
-                    self._accept_variable(variable, entry)
+        candidates = [entry for entry in entries if entry.name.isupper() or not usual_fields[entry]]
+        for variable, entry in variables_for(self._model, candidates):
+            if not usual_fields[entry] or variable.shares(entry, usual_fields[entry]):
+                self._accept_variable(variable, entry)
 
     def _accept_variable(self, variable: Variable, entry: Entry) -> None:
         for routed in variable.entries_for(entry):
             is_free = routed.layer not in self.places.layers_of(routed.route)
-            if is_free and self._can_reach(variable.nested) and not variable.is_overridden_by_argument():
+            if is_free and self._can_reach(variable.nested) and not self._is_overridden_by_default(variable):
                 self._accept(routed)
+
+    def _is_overridden_by_default(self, variable: Variable) -> bool:
+        outer = variable.nested.outer
+        return outer is not None and self._default_models.setdefault(outer, DefaultModel(outer)).overrides(variable)
 
     def _accept_only_keys_of_required_fields(self, foreign: Sequence[Entry]) -> None:
         if not foreign:

@@ -10,6 +10,7 @@ from attrs import define, evolve, field
 from minicloud.client.settings.binding.faults import Fault
 from minicloud.client.settings.binding.fields import ModelField
 from minicloud.client.settings.binding.generated import Generated
+from minicloud.client.settings.binding.instances import Damage
 from minicloud.client.settings.binding.matching import Entry
 from minicloud.client.settings.binding.model_types import DeclaredType
 
@@ -48,6 +49,10 @@ class Slot:
     is_for_validator: bool = False
     """Whether a field's "before" validator will see the value."""
     must_convert: bool = False
+    has_own_check: bool = False
+    """That of the declared type, or of the union whose member this slot tries."""
+    is_in_base_settings: bool = False
+    """Whether any model around this slot is a BaseSettings."""
     default: Any = None
     """The default value. If it is a model, it provides the fields that no entry sets."""
     environment: Sequence[Any] = ()
@@ -66,11 +71,20 @@ class Slot:
     """Why we cannot read the value. This counts only if no validator can read it, either."""
     left_over: list[Entry] = field(factory=list, init=False)
     """The entries that have turned out to set nothing."""
+    kept_defaults: list[tuple[ModelField, Any]] = field(factory=list, init=False)
+    """The random defaults that ``run_check`` has yet to add to the arguments for pydantic."""
+    damages: list[Damage] = field(factory=list, init=False)
+    """What ``run_check`` must undo, because pydantic gets a dict in place of a kept model."""
 
     @property
     def may_stay_unconverted(self) -> bool:
         """Whether a validator wants the value unconverted, and has not failed with that before."""
         return self.is_for_validator and not self.must_convert
+
+    @property
+    def is_read_from_variables(self) -> bool:
+        """Whether this is a BaseSettings, or a part of one."""
+        return self.is_in_base_settings or self.declared_type.options is not None
 
     def for_field(self, each: ModelField, declared_type: DeclaredType, entries: list[Entry]) -> Slot:
         """Return a new slot for a field of this model."""
@@ -86,6 +100,7 @@ class Slot:
             field_path=path,
             is_for_validator=is_checked_later and self.is_for_validator,
             must_convert=path in self.attempt.converted,
+            is_in_base_settings=self.is_read_from_variables,
             label=f"{self.declared_type.name}.{each.name}",
         )
 
@@ -113,8 +128,7 @@ class Slot:
 
     def at(self, step: object) -> Slot | None:
         """Return the inner slot that a step in the location of pydantic's error names."""
-        by_alias = (each for each, _declared_type in self.declared_type.fields if step in each.argument[-1:])
-        return self.inner.get(next((each.name for each in by_alias), step))
+        return self.inner.get(self.declared_type.names_by_argument.get(step, step))
 
     def key_of(self, name: str) -> str:
         """Return the usual key of a field or an item. Inside JSON, that is the key of the JSON."""

@@ -6,15 +6,16 @@ With ``env_nested_delimiter="_"``, the variable ``DB_HOST`` sets ``db.host``. It
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
-from functools import lru_cache
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cached_property, lru_cache
 from typing import Any
 
 from attrs import evolve, frozen
 
 from minicloud.client.settings.binding import defaults
 from minicloud.client.settings.binding.fields import DeclaredName
-from minicloud.client.settings.binding.matching import Entry
+from minicloud.client.settings.binding.matching import Entry, starts_of
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.nesting import NestedField, Path, nested_fields
 from minicloud.client.settings.binding.options import SettingsOptions
@@ -39,14 +40,25 @@ class Variable:
         has_right_case = not self.options.is_case_sensitive or entry.name.startswith(self.name)
         return has_right_case and self.nested.path[0] not in taken_by
 
-    def is_overridden_by_argument(self) -> bool:
-        """Return whether a default such as ``Db(host="replica")`` beats the variable."""
-        outer = self.nested.outer
-        if outer is None:
-            return False
-        given_names = getattr(defaults.default_of(outer.field, outer.declared_type), "model_fields_set", ())
-        each = self.nested.field
-        return each.name in given_names and not defaults.is_set_by(defaults.sources_of(self.nested.model), each)
+
+@frozen(eq=False)
+class DefaultModel:
+    """The default of a field that holds a BaseSettings, such as ``Db(host="replica")``."""
+
+    _outer: NestedField
+
+    def overrides(self, variable: Variable) -> bool:
+        """Return whether an argument of this default beats a variable of the BaseSettings."""
+        each = variable.nested.field
+        return each.name in self._given_names and not defaults.is_set_by(self._sources, each)
+
+    @cached_property
+    def _given_names(self) -> Collection[str]:
+        return getattr(defaults.default_of(self._outer.field, self._outer.declared_type), "model_fields_set", ())
+
+    @cached_property
+    def _sources(self) -> list[Any]:
+        return defaults.sources_of(self._outer.declared_type)
 
 
 @lru_cache  # Each key that expires is matched on its own, and there may be thousands.
@@ -64,6 +76,31 @@ def variables_of(model: DeclaredType) -> Sequence[Variable]:
                 name = prefix + declared.name
                 variables.append(Variable(name=name, nested=nested, declared=declared, options=options))
     return sorted(variables, key=lambda variable: len(variable.nested.path))
+
+
+def variables_for(model: DeclaredType, entries: Sequence[Entry]) -> list[tuple[Variable, Entry]]:
+    """Pair each variable with the entries that have its name, or may nest under it.
+
+    The pairs are in the order of ``variables_of``, and then in that of the entries.
+    """
+    positions_by_name, delimiters = _index_of(model)
+    pairs = [
+        (position, entry)
+        for entry in entries
+        for start in set(starts_of(entry.name.lower(), delimiters))
+        for position in positions_by_name.get(start, ())
+    ]
+    variables = variables_of(model)
+    return [(variables[position], entry) for position, entry in sorted(pairs, key=lambda pair: pair[0])]
+
+
+@lru_cache
+def _index_of(model: DeclaredType) -> tuple[Mapping[str, Sequence[int]], Collection[str]]:
+    """Return the positions of a model's variables under their names, and all their delimiters."""
+    positions_by_name = defaultdict(list)
+    for position, variable in enumerate(variables_of(model)):
+        positions_by_name[variable.name.lower()].append(position)
+    return positions_by_name, {variable.options.delimiter.lower() for variable in variables_of(model)}
 
 
 @frozen
@@ -94,9 +131,8 @@ class _Reader:
             return [entry for member in declared_type.members for entry in self._inside(member, rest, path, splits)]
         first, tail = self._split(rest, splits)
         if declared_type.form is Form.MODEL:
-            names = [
-                (declared, each, inner) for each, inner in declared_type.fields for declared in each.declared_names
-            ]
+            candidates = declared_type.fields_named(starts_of(rest.lower(), [self._options.delimiter.lower()]))
+            names = [(declared, each, inner) for each, inner in candidates for declared in each.declared_names]
             # The library splits at each delimiter. If that finds no field, a name may contain one.
             exact = [name for name in names if name[0].name.lower() == first.lower()]
             for choices in (exact, names):

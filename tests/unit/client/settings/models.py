@@ -11,6 +11,7 @@ import pydantic
 from minicloud.client.arguments import settings_of
 from minicloud.client.settings.binding.conversion import Conversion, convert
 from minicloud.client.settings.binding.faults import explain
+from minicloud.client.settings.binding.generated import Generated
 from minicloud.client.settings.binding.model_types import type_of_model
 
 LIBRARIES = ("dataclass", "attrs", "msgspec", "pydantic")
@@ -59,3 +60,19 @@ def refusal(model: type, *layers: Mapping[str, object]) -> str:
     faults = converted(model, *layers).faults
     assert faults
     return explain(faults)
+
+
+def conversions(model: type, *states: Mapping[str, str]) -> list[Conversion]:
+    """Convert each state of the keys in turn, as a running program does."""
+    shape, generated = type_of_model(model), Generated()
+    return [
+        convert(shape, {"": {key: text.encode() for key, text in keys.items()}}, [""], generated=generated)
+        for keys in states
+    ]
+
+
+def one_after_another(model: type, *states: Mapping[str, str]) -> list[Any]:
+    """Return the settings for each state of the keys. By default, nothing is set, twice."""
+    results = conversions(model, *states or ({}, {}))
+    assert [fault for each in results for fault in each.faults] == []
+    return [each.settings for each in results]

@@ -1,6 +1,6 @@
 """A key that sets one field of a default model changes only what the class computes from it."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from pathlib import Path
 from typing import Annotated
 from urllib.parse import quote
@@ -131,3 +131,23 @@ def test_a_variable_that_the_model_ignores_leaves_the_default(monkeypatch: pytes
 
     monkeypatch.setenv("SHOP_DB__HOST", "prod")
     assert read(WithoutEnvironment, {"db/port": 2}).db == Db(host="localhost", user="shop", port=2)
+
+
+def test_a_large_default_is_built_only_a_few_times_and_its_computed_fields_still_follow() -> None:
+    built = []
+
+    def compute(db) -> None:
+        built.append(db)
+        assert db.password  # So the class's own defaults are invalid.
+        db.url = db.url or f"{db.host}:{db.port}"
+        if db.is_secure:
+            db.secure_port = db.secure_port or db.port + 1
+
+    own = {"password": "", "host": "localhost", "port": 1, "url": "", "is_secure": False, "secure_port": 0}
+    numbers = {f"number{index}": 0 for index in range(200)}
+    fields = [(name, type(default), default) for name, default in (own | numbers).items()]
+    db = make_dataclass("Db", fields, namespace={"__post_init__": compute})
+    given = {"password": "p", "host": "prod", "is_secure": True, **dict.fromkeys(list(numbers)[::2], 7)}
+    shop = define("dataclass", "Shop", {"db": db}, db=db(**given))
+    assert read(shop, {"db/port": 2}).db == db(**given, port=2)
+    assert len(built) < 40

@@ -4,7 +4,7 @@ import dataclasses
 from datetime import datetime, timedelta
 from itertools import count
 from secrets import token_bytes, token_hex
-from typing import Annotated, Any
+from typing import Annotated
 from uuid import UUID, uuid4
 
 import attrs
@@ -13,20 +13,7 @@ import pytest
 from pydantic import AfterValidator, BaseModel, Field, SecretStr, model_validator
 from pydantic_settings import BaseSettings
 
-from minicloud.client.settings.binding.conversion import convert
-from minicloud.client.settings.binding.generated import Generated
-from minicloud.client.settings.binding.model_types import type_of_model
-
-
-def one_after_another(model: type, *states: dict[str, str]) -> list[Any]:
-    """Return the settings for each state of the keys. By default, nothing is set, twice."""
-    shape, generated = type_of_model(model), Generated()
-    conversions = [
-        convert(shape, {"": {key: text.encode() for key, text in keys.items()}}, [""], generated=generated)
-        for keys in states or ({}, {})
-    ]
-    assert [fault for each in conversions for fault in each.faults] == []
-    return [each.settings for each in conversions]
+from tests.unit.client.settings.models import one_after_another
 
 
 @dataclasses.dataclass

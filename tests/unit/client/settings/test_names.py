@@ -265,3 +265,12 @@ def test_the_fields_are_listed_only_once_for_many_expiring_keys(monkeypatch, mod
     for number in range(3):
         assert expiring_hints(model, ["a/"], [f"a/sessions/{number}"]) == []
     assert listing.call_count == 1
+
+
+def test_many_misspelt_names_find_their_fields_in_a_large_model() -> None:
+    names = [f"{area}_{what}" for area in ("mail", "queue", "search", "billing") for what in ("host", "timeout")]
+    names = [f"{region}_{name}" for region in ("asia", "europe", "america", "africa", "oceania") for name in names]
+    model = define("dataclass", "Shop", dict.fromkeys(names, int), **dict.fromkeys(names, 0))
+    misspelt = {name[: index % len(name)] + "x" + name[index % len(name) :]: name for index, name in enumerate(names)}
+    hints = converted(model, dict.fromkeys(misspelt, 1)).hints
+    assert set(hints) == {f"'a/{key}' does not set the similar field {name}" for key, name in misspelt.items()}
