@@ -10,6 +10,7 @@ from decimal import Decimal
 from enum import Enum
 from pathlib import Path
 from random import Random
+from secrets import token_hex
 from typing import Annotated, Any, Literal
 
 import pydantic
@@ -29,6 +30,7 @@ class Rule(Enum):
     SPELLING = "there are more spellings"
     EMPTY = "an empty value is `None` if the field allows that"
     UNION = "`Any` and unions get JSON"
+    GIVEN_MODEL = "An inner model counts as given if a key sets any of its fields"
 
 
 class Mode(Enum):
@@ -88,6 +90,41 @@ KINDS = (
 FIELD_NAMES = ("zone", "quota", "beta", "grace", "pool_size", "log_dir", "token", "plan")
 INNER_NAMES = ("mail", "queue")
 
+GENERATED = "generated-"
+"""The start of each random default."""
+
+UNRELATED_FIELD = "unrelated"
+"""Each outer class has this field, which the files leave unset."""
+
+
+def _new_key():
+    return GENERATED + token_hex()
+
+
+def _extend_trail(self):
+    self.trail += "+"
+    return self
+
+
+def _demand_key(self):
+    if "signing_key" not in self.model_fields_set:
+        raise ValueError("give a signing key")
+    return self
+
+
+class Session(BaseModel):
+    """A default model with a random key. Its validator changes it in place."""
+
+    key: str
+    trail: str = ""
+    extend_trail = pydantic.model_validator(mode="after")(_extend_trail)
+
+
+class Unused(BaseModel):
+    """The other member of a union. No file has its field."""
+
+    never_set: int
+
 
 @dataclass
 class Leaf:
@@ -117,12 +154,16 @@ class Group:
 
 
 class Case:
-    """A class and its files. ``corrections`` has the values that no file can give the library."""
+    """A class and its files. ``corrections`` has the values that no file can give the library.
+
+    ``also_given`` has the fields that the library leaves out of ``model_fields_set``, unlike us.
+    """
 
     def __init__(self, seed: int, env_file: Path) -> None:
         self.keys: dict[str, str] = {}
         self.variables: dict[str, str] = {}
         self.corrections: dict[tuple[str, ...], Any] = {}
+        self.also_given: set[str] = set()
         self.rules: set[Rule] = set()
         self._random = Random(seed)
         self._env_file = env_file
@@ -130,6 +171,7 @@ class Case:
         self._omits_prefix = self._chance(0.1)
         self._options = self._outer_options()
         inner_fields = {name: self._inner_field(name) for name in INNER_NAMES if self._chance(0.5)}
+        inner_fields[UNRELATED_FIELD] = (int, 0)
         self.model, leaves = self._class("App", BaseSettings, self._options, inner_fields)
         self._groups.append(Group((), leaves, self._options))
         for group in self._groups:
@@ -170,8 +212,11 @@ class Case:
         model, leaves = self._class(name.title(), BaseModel, {}, {})
         group = Group((name,), leaves, self._options, is_nested=True)
         self._groups.append(group)
-        style = self._random.choice(["required", "optional", "factory", "instance"])
-        if style == "instance" and all(_can_have_plain_default(leaf) for leaf in leaves):
+        style = self._random.choice(["required", "optional", "factory", "instance", "union"])
+        # In a union, the library does not find an alias in capitals.
+        if style == "union" and not any(leaf.aliases for leaf in leaves):
+            return Unused | model | None, None
+        if style == "instance" and not _has_extras(model) and all(_can_have_plain_default(leaf) for leaf in leaves):
             group.has_default_instance = True
             return model, model(**{leaf.name: leaf.kind.texts[0] for leaf in leaves})
         if style == "optional":
@@ -188,9 +233,24 @@ class Case:
             alias = self._alias(leaf, name, base)
             fields[field_name] = annotation, Field(... if leaf.is_required else kind.default, validation_alias=alias)
             leaves.append(leaf)
+        self._add_extras(fields, validators, leaves)
         configured = type(base)("Configured", (base,), {"model_config": options, "__module__": __name__})
         parent = pydantic.create_model(name, __base__=configured, __validators__=validators, **fields)
         return pydantic.create_model(name, __base__=parent), leaves
+
+    def _add_extras(self, fields: dict, validators: dict, leaves: list[Leaf]) -> None:
+        """Add random defaults, and validators that change or check the finished model."""
+        if self._chance(0.4):
+            fields["trail"] = str, ""
+            validators["extend_trail"] = pydantic.model_validator(mode="after")(_extend_trail)
+        if self._chance(0.3):
+            fields["session"] = Session, Field(default_factory=lambda: Session(key=_new_key()))
+        if self._chance(0.4):
+            fields["signing_key"] = str, Field(default_factory=_new_key)
+            if self._chance(0.4):
+                leaves.append(Leaf("signing_key", KINDS[0], is_required=False, allows_none=False))
+            if self._chance(0.2):
+                validators["demand_key"] = pydantic.model_validator(mode="after")(_demand_key)
 
     def _alias(self, leaf: Leaf, class_name: str, base: type) -> Any:
         # With this target, the library does not parse the JSON for an alias in an inner model.
@@ -232,6 +292,9 @@ class Case:
 
     def _write(self, group: Group) -> None:
         unset = [leaf for leaf in group.leaves if not self._write_leaf(group, leaf)]
+        if group.path and not group.is_nested and len(unset) < len(group.leaves):
+            self.rules.add(Rule.GIVEN_MODEL)
+            self.also_given.add(group.path[0])
         if group.has_default_instance and len(unset) < len(group.leaves):
             for leaf in unset:
                 self.rules.add(Rule.DEFAULT_MODEL)
@@ -327,6 +390,10 @@ class Case:
                 names += ["_".join([*group.path, leaf.name]) for leaf in leaves]
         for name in names:
             self.keys[name.upper()] = self.variables[name.upper()] = "1"
+
+
+def _has_extras(model: type[BaseModel]) -> bool:
+    return bool(model.model_fields.keys() & {"trail", "session", "signing_key"})
 
 
 def _can_have_plain_default(leaf: Leaf) -> bool:

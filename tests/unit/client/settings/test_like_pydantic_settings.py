@@ -1,20 +1,21 @@
 """Random classes get from the keys what pydantic-settings gives them from a ``.env`` file."""
 
 import os
+import re
+from functools import reduce
 from pathlib import Path
 
 import pytest
-from pydantic import ValidationError
-from pydantic_settings import SettingsError
+from pydantic import BaseModel, ValidationError
+from pydantic_settings import BaseSettings, SettingsError
 
 from minicloud.client.settings.binding.faults import explain
 from tests.support import document
-from tests.unit.client.settings.models import converted
-from tests.unit.client.settings.random_classes import Case, Rule
+from tests.unit.client.settings.models import conversions
+from tests.unit.client.settings.random_classes import GENERATED, UNRELATED_FIELD, Case, Rule
 
 pytestmark = pytest.mark.filterwarnings("ignore::pydantic.PydanticDeprecatedSince20")
 
-REFUSED = "refused"
 CASES_IN_BATCH = 100
 
 
@@ -24,32 +25,50 @@ def env_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / ".env"
 
 
-def by_library(case: Case, env_file: Path) -> object:
+def by_library(case: Case, env_file: Path) -> BaseSettings | None:
+    """Return what pydantic-settings reads from the file, or None if it refuses."""
     env_file.write_text("".join(f"{name}='{text}'\n" for name, text in case.variables.items()), encoding="utf-8")
     # The library finds a name that contains the delimiter only if it splits no further.
     options = {"_env_nested_max_split": 1} if Rule.DELIMITER_IN_NAME in case.rules else {}
     try:
-        values = dict(case.model(**options))
+        settings = case.model(**options)
     except (ValidationError, SettingsError, TypeError):
-        return REFUSED
+        return None
     finally:
         env_file.unlink()  # From here on, only the keys can provide a value.
-    for path, value in case.corrections.items():
-        if len(path) == 1:
-            values[path[0]] = value
-        else:
-            setattr(values[path[0]], path[1], value)
-    return values
+    for (*outer, name), value in case.corrections.items():
+        setattr(reduce(getattr, outer, settings), name, value)
+    settings.model_fields_set.update(case.also_given)
+    return settings
+
+
+def described(value: object) -> object:
+    """Return all values of a model as text, because 1 equals True. Hide its random keys."""
+    if isinstance(value, BaseModel):
+        return type(value), {name: described(part) for name, part in value}
+    return re.sub(GENERATED + r"\w+", GENERATED, repr(value))
+
+
+def given_fields(model: BaseModel) -> dict[str, object]:
+    """Return ``model_fields_set`` of a model, and that of each model in it."""
+    inner = {name: given_fields(part) for name, part in model if isinstance(part, BaseModel)}
+    return {"": model.model_fields_set, **inner}
 
 
 def compare(seed: int, env_file: Path) -> Case:
     case = Case(seed, env_file)
     expected = by_library(case, env_file)
-    conversion = converted(case.model, case.keys, may_be_empty=("a/",))
-    found = REFUSED if conversion.faults else dict(conversion.settings)
-    story = f"seed {seed}: {case.keys} for {case.model.model_config}. {explain(conversion.faults)}"
-    assert found == expected, story
-    assert repr(found) == repr(expected), story  # 1 equals True and 1.0.
+    first, second = conversions(case.model, case.keys, case.keys | {UNRELATED_FIELD: "1"})
+    story = f"seed {seed}: {case.keys} for {case.model.model_config}. {explain(first.faults)}"
+    assert bool(first.faults) == bool(second.faults) == (expected is None), story
+    if expected is None:
+        return case
+    # The second conversion has run by now, and must not have changed the first result.
+    assert described(first.settings) == described(expected), story
+    assert dict(second.settings) == dict(first.settings) | {UNRELATED_FIELD: 1}, story
+    assert given_fields(first.settings) == given_fields(expected), story
+    setattr(expected, UNRELATED_FIELD, 1)
+    assert given_fields(second.settings) == given_fields(expected), story
     return case
 
 
