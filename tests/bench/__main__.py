@@ -30,6 +30,7 @@ from tests.bench import (
     services,
     settings,
     streams,
+    typed_settings,
     verifying,
 )
 from tests.bench.load import Missing
@@ -49,6 +50,7 @@ PARTS = {
     "clients": clients.measure_clients,
     "locks": locks.measure_locks,
     "run": settings.measure_run,
+    "typed-settings": typed_settings.measure_typed_settings,
     "services": services.measure_services,
     "distance": distance.measure_distance,
     "watches": streams.measure_watches,
