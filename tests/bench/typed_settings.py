@@ -78,7 +78,8 @@ CASES = {
 """Each case, and the fields of its large model.
 
 Python itself needs quadratic time to match keyword arguments. That shows in a default dataclass of
-thousands of fields, because the conversion builds such a model about ten times.
+thousands of fields, because the conversion builds such a model about ten times. It builds a
+default of up to 256 fields once for each field, so the small model of that case costs more than its share.
 """
 
 

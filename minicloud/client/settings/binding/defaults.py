@@ -32,8 +32,12 @@ UNKNOWN_DEFAULT = object()
 The keys must then set all of that model's fields.
 """
 
-_MAX_SINGLE_PROBES = 32
-"""Each probe builds the whole model, so the fields of a larger model are probed in groups."""
+_MAX_SINGLE_PROBES = 256
+"""Each probe builds the whole model, so the fields of a larger model are probed in groups.
+
+That is less exact: it overlooks a field that is computed only if another one of its group is set.
+So the limit lies above the size of any usual class.
+"""
 
 _PROBE_GROUPS = 8
 """Neighbours go into different groups, because a field is often computed from its neighbours."""

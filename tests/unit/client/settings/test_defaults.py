@@ -144,10 +144,25 @@ def test_a_large_default_is_built_only_a_few_times_and_its_computed_fields_still
             db.secure_port = db.secure_port or db.port + 1
 
     own = {"password": "", "host": "localhost", "port": 1, "url": "", "is_secure": False, "secure_port": 0}
-    numbers = {f"number{index}": 0 for index in range(200)}
+    numbers = {f"number{index}": 0 for index in range(400)}
     fields = [(name, type(default), default) for name, default in (own | numbers).items()]
     db = make_dataclass("Db", fields, namespace={"__post_init__": compute})
     given = {"password": "p", "host": "prod", "is_secure": True, **dict.fromkeys(list(numbers)[::2], 7)}
     shop = define("dataclass", "Shop", {"db": db}, db=db(**given))
     assert read(shop, {"db/port": 2}).db == db(**given, port=2)
     assert len(built) < 40
+
+
+@pytest.mark.parametrize("distance", range(8))
+@pytest.mark.parametrize("size", [40, 250])
+def test_a_field_that_is_computed_under_a_condition_follows_wherever_it_stands(size: int, distance: int) -> None:
+    def compute(site) -> None:
+        if site.has_tls:
+            site.url = site.url or f"https://{site.host}"
+
+    numbers = {f"number{index}": 1 for index in range(size)}
+    fields = [("has_tls", bool, False), *((name, int, 0) for name in numbers), ("host", str, "localhost")]
+    fields.insert(1 + distance, ("url", str, ""))
+    site = make_dataclass("Site", fields, namespace={"__post_init__": compute})
+    shop = define("dataclass", "Shop", {"site": site}, site=site(has_tls=True, **numbers))
+    assert read(shop, {"site/host": "prod"}).site.url == "https://prod"
