@@ -13,9 +13,8 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence, Set
 from enum import Enum
-from functools import cache, partial, reduce
+from functools import cache, partial
 from itertools import groupby
-from operator import or_
 from typing import Any
 
 from attrs import evolve, field, frozen
@@ -281,9 +280,8 @@ def _fill_union(slot: Slot) -> Slot:
 
 def _pydantic_choice(union: DeclaredType, arguments: Any) -> type | None:
     """Return the model that pydantic makes of a dict for this union, or None if it refuses."""
-    kinds = [member.kind for member in union.alternatives if member.is_left_to_pydantic and member.can_be_folder]
     try:
-        adapter = sys.modules["pydantic"].TypeAdapter(reduce(or_, kinds))
+        adapter = sys.modules["pydantic"].TypeAdapter(union.annotation, config={"arbitrary_types_allowed": True})
         return type(adapter.validate_python(detached(arguments), strict=False))
     except REFUSALS:
         return None

@@ -76,6 +76,8 @@ class DeclaredType:
     """The type as messages show it."""
     members: Sequence[DeclaredType] = ()
     fields: Sequence[tuple[ModelField, DeclaredType]] = ()
+    annotation: Any = None
+    """Set for a union, with the notes that may tell pydantic how to choose a member."""
     allows_none: bool = False
     is_left_to_pydantic: bool = False
     """Whether pydantic builds the final value, in a check of this type or of an enclosing one. It
@@ -211,7 +213,7 @@ class _Scope:
         if origin in (Final, NotRequired, ReadOnly, Required) and arguments:
             return self.describe(arguments[0])
         if origin in (Union, UnionType):
-            return self._union(arguments)
+            return self._union(annotation)
         if origin is Literal:
             return DeclaredType(Form.SCALAR, annotation, "Literal", allows_none=None in arguments)
         return self._named(origin, arguments)
@@ -250,6 +252,9 @@ class _Scope:
         if "Json" in note_names:  # pydantic wants to parse the text itself.
             return evolve(TEXT, name="Json")
         declared_type = self.describe(annotation)
+        options = [note for note in notes if type(note).__name__ not in _VALIDATORS]
+        if declared_type.form is Form.UNION and options:
+            declared_type = evolve(declared_type, annotation=Annotated[declared_type.annotation, *options])
         constraints = [partial(_check_constraint, note) for note in notes if isinstance(note, msgspec.Meta)]
         parses_text = declared_type.parses_text or bool(note_names & _PARSING_VALIDATORS)
         return evolve(
@@ -259,13 +264,14 @@ class _Scope:
             has_own_check=declared_type.has_own_check or bool(note_names & _VALIDATORS),
         )
 
-    def _union(self, alternatives: Sequence[Any]) -> DeclaredType:
+    def _union(self, annotation: Any) -> DeclaredType:
+        alternatives = get_args(annotation)
         members = [self.describe(each) for each in alternatives if each not in (NoneType, msgspec.UnsetType)]
         allows_none = NoneType in alternatives or any(member.allows_none for member in members)
         if len(members) == 1:
             return evolve(members[0], allows_none=allows_none)
         name = " | ".join(member.name for member in members)
-        union = DeclaredType(Form.UNION, object, name, members=members, allows_none=allows_none)
+        union = DeclaredType(Form.UNION, object, name, members=members, annotation=annotation, allows_none=allows_none)
         has_validator = any(member.parses_text and not member.can_be_folder for member in members)
         return evolve(union, parses_text=has_validator and self.is_in_pydantic and not union.takes_any_text)
 

@@ -3,7 +3,7 @@
 import dataclasses
 import threading
 from secrets import token_hex
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import attrs
@@ -277,6 +277,15 @@ def test_an_outer_validator_sees_the_member_after_one_validation() -> None:
 def test_the_member_stays_that_of_the_default_even_if_pydantic_would_choose_another() -> None:
     shop = define("pydantic", "Shop", {"db": Postgres | Replica}, db=Replica(password="plain"))
     assert read(shop, {"db/password": "p@ss"}).db == Replica(password="p@ss")
+
+
+@pytest.mark.parametrize("password", ["plain", "p@ss"])
+@pytest.mark.parametrize(
+    "db", [Postgres | dict[str, str], Annotated[Memory | Postgres, Field(union_mode="left_to_right")]]
+)
+def test_the_member_does_not_depend_on_whether_its_validator_changes_the_value(db: Any, password: str) -> None:
+    shop = define("pydantic", "Shop", {"db": db})
+    assert read(shop, {"db/password": password}).db == Postgres(password=password)
 
 
 def test_a_member_with_a_bad_key_is_refused_although_another_member_always_fits() -> None:
