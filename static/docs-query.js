@@ -16,6 +16,7 @@ import { isStopWord, stemOf, wordsOf } from "./docs-words.js";
  * @property {RegExp} whole Finds the phrase, but not within a longer word or name.
  * @property {RegExp} begun Also finds the phrase if its last word is unfinished.
  * @property {boolean} isCode Whether the query looks like `--dry-run`, `data_dir`, `Client.put` or `LockLost`.
+ * @property {boolean} isTask Whether the query looks like "delete a key", which any text may say in passing.
  */
 
 /** "cert" also finds "certificate". A shorter word is completed only while it is being typed. */
@@ -45,6 +46,7 @@ export function parseQuery(typed, stems) {
     whole: new RegExp(start + literal + end, "i"),
     begun: new RegExp(start + literal, "i"),
     isCode: /[^\p{L}\p{N} ,'-]|(^| )-/u.test(phrase) || /[a-z][A-Z]/.test(typed),
+    isTask: /^[a-z]+ an? [a-z]+$/.test(phrase),
   };
 }
 

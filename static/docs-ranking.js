@@ -37,9 +37,9 @@ const LENGTH_PENALTY = 0.75;
  * @type {((section: Section, query: Query) => boolean)[]}
  */
 const EXACT_MATCHES = [
-  ({ text }, { begun }) => begun.test(text),
+  ({ text }, { begun, isTask }) => !isTask && begun.test(text),
   ({ names }, { begun }) => names.some((name) => begun.test(name)),
-  ({ text }, { whole }) => whole.test(text),
+  ({ text }, { whole, isTask }) => !isTask && whole.test(text),
   ({ names }, { whole }) => names.some((name) => whole.test(name)),
   ({ heading }, { begun }) => begun.test(heading),
   ({ names }, { phrase }) => names.some((name) => phraseOf(name) === phrase),
@@ -94,9 +94,14 @@ function countStems(text, stems) {
 export function rank(index, query) {
   const byRelevance = relevantSections(index, query);
   const exact = (query.terms.length > 0 ? byRelevance : index.sections)
-    .map((section) => ({ section, level: EXACT_MATCHES.findLastIndex((matches) => matches(section, query)) }))
+    .map((section) => ({
+      section,
+      level: EXACT_MATCHES.findLastIndex((matches) => matches(section, query)),
+      // The section that explains a name repeats it, whereas a guide may only mention it in passing.
+      mentions: query.isCode ? section.text.split(query.whole).length - 1 : 0,
+    }))
     .filter(({ level }) => level >= 0)
-    .sort((one, other) => other.level - one.level)
+    .sort((one, other) => other.level - one.level || other.mentions - one.mentions)
     .map(({ section }) => section);
   // Ordinary words may be a message, but they also stand side by side by chance. So only their best match moves up.
   const first = query.isCode ? exact : exact.slice(0, 1);

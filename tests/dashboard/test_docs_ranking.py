@@ -74,6 +74,10 @@ RULES = {
         "`data_dir`",
         [section("B", "data_dir data_dir"), section("A", "data_dir", names=["data_dir"], is_reference=True)],
     ),
+    "a section that repeats a name beats a guide that mentions it": (
+        "--grace",
+        [section("B", "--grace"), section("A", "--grace is 5 s, and --grace 1m a minute", is_reference=True)],
+    ),
     "a name in the same case beats one in another": (
         "auth_token",
         [
@@ -88,6 +92,10 @@ RULES = {
     "a method beats a longer name": (
         "client.put()",
         [section("AsyncClient.put", "put client put"), section("Client.put", is_reference=True)],
+    ),
+    "a task in a heading beats the same words in passing": (
+        "delete a key",
+        [section("B", "if you delete a key, it is gone"), section("Delete keys", "other")],
     ),
     "a message beats its words": (
         '"the store is full"',

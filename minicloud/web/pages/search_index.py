@@ -105,14 +105,20 @@ def _sections(parser: MarkdownIt, name: str, title: str, text: str, *, is_refere
 
 
 def _names_in_tables(tokens: list[Token]) -> Iterator[str]:
-    """Yield the first cell of each row of a table, and the code in each cell that has no prose."""
+    """Yield the first cell of each row of a table, and the code in each cell that has no prose.
+
+    A link in a later column is left out, because its target explains that name.
+    """
     for before, cell, content in zip(tokens, tokens[1:], tokens[2:], strict=False):
         if cell.type != "td_open":
             continue
         parts = content.children or []
+        is_first = before.type == "tr_open"
+        if not is_first and any(part.type == "link_open" for part in parts):
+            continue
         if not any(part.type == "text" and part.content.strip(", ") for part in parts):
             yield from (part.content for part in parts if part.type == "code_inline")
-        elif before.type == "tr_open":
+        elif is_first:
             yield from plain_text(parts).split("; ")
 
 

@@ -62,7 +62,7 @@ Not `in_prose`.
 | verdict | `code` | meaning |
 |---|---|---|
 | Healthy; All is **well** | `healthy` | see `other` |
-| `get`, [`put`](a.md) | | words |
+| `get`, [`put`](a.md) | [`explained_elsewhere`](b.md) | words |
 """
     [section] = sections_of(SearchIndex({"a.md": text}, {"a.md": "A"}, []))
     assert section["names"] == ["Healthy", "All is well", "healthy", "get", "put"]
@@ -74,7 +74,8 @@ def test_the_index_tells_the_manuals_reference_from_its_guides():
         section["url"].partition("#")[0]: section["is_reference"]
         for section in sections_of(shipped_docs().search_index)
     }
-    assert [is_reference[name] for name in ("python-reference.md", "locks.md", "README.md")] == [True, False, False]
+    assert all(is_reference[name] for name in ("python-reference.md", "upgrading-older.md"))
+    assert not any(is_reference[name] for name in ("README.md", "locks.md", "operations.md", "maintenance.md"))
 
 
 @pytest.mark.thorough
