@@ -42,12 +42,9 @@ export function parseEnvLines(text) {
     if (BLANK_OR_COMMENT.test(content)) continue;
     const line = index + 1;
     const match = ASSIGNMENT.exec(content);
-    if (match === null || CONTINUED.test(`${content}\n${lines[index + 1] ?? ""}`)) {
-      throw new LineError(line, "is not a one-line NAME=value");
-    }
-    const value = valueOf(match[2]);
-    if (value === null) {
-      throw new LineError(line, "is not a one-line NAME=value that all programs read alike: check its quotes, \\, $ and #");
+    const value = match === null ? null : valueOf(match[2]);
+    if (match === null || value === null || CONTINUED.test(`${content}\n${lines[index + 1] ?? ""}`)) {
+      throw new LineError(line, "is not a one-line NAME=value, or has an unclear \\, $ or #");
     }
     assignments.push({ line, name: match[1], value });
   }

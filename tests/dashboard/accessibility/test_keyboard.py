@@ -215,6 +215,8 @@ async def test_a_service_and_its_link_are_reached_by_keyboard(
         assert await page.evaluate("document.querySelector('.service details').open") == is_open
     await tab(page)
     assert await page.evaluate("document.activeElement.textContent") == "Changes under shop/ after revision 12"
+    await tab(page)
+    assert await page.evaluate("document.activeElement.textContent") == "Keys under shop/"
 
 
 @pytest_twisted.ensureDeferred
