@@ -408,7 +408,8 @@ class SettingsMethods(KeyMethods):
         - ``service``: the name under which ``cloudctl rollout`` and the dashboard list this
           process. The token must be allowed to write under ``rollout/NAME/``. The record is deleted
           when the settings or the client are closed, or the program exits. If a signal kills the
-          process, the record stays for a minute.
+          process, the record stays for a minute. Reporting costs a listing and a write every 10 s,
+          and about five more writes after a change.
         - ``refuse_unknown``: makes a key that no field takes invalid, and also such a name in a
           key's JSON. So a misspelt name fails like a misspelt value. pydantic's ``extra="forbid"``
           does not imply this. Without it, the log and ``cloudctl rollout`` warn of a key that
@@ -417,7 +418,8 @@ class SettingsMethods(KeyMethods):
           after each accepted change. The later calls come one at a time from a thread or task of
           their own, so a slow function skips states, but never delays ``current``. An asynchronous
           client awaits the result, and ``close()`` cancels that. If the function raises an error,
-          its type is logged, and the calls go on. The function may call ``sync()``.
+          its type is logged, and the calls go on. With ``service``, the record has a warning until
+          a call succeeds. The function may call ``sync()``.
         """
         return AsyncSettings(
             self,
