@@ -128,7 +128,7 @@ class Lone:
     def become(self, role: Role) -> list[Envelope]:
         """Campaign until the server has that role. Return the messages of the last step."""
         raft = self.raft
-        assert self.ticks_until_pre_vote()
+        assert self.ticks_until(lambda sent: raft.role is not Role.FOLLOWER)
         others = [voter for voter in raft.configuration.voters if voter != "a"]
         sent = []
         for current, kind, term in (

@@ -12,12 +12,17 @@ from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import AppendEntries, AppendReply, Envelope, Heartbeat, HeartbeatReply
 from minicloud.raft.ready import ReceivedChunk
 from minicloud.raft.replication import MAX_INDEX_JUMP
-from tests.unit.raft.lone import TERM, Lone, chunk, entries, follower, meta
+from tests.unit.raft.lone import TERM, Lone, chunk, entries, follower, leader, meta
 
 
 @pytest.fixture
 def server() -> Lone:
-    return follower(1, 1, 1, 3, 3, commit_index=3)
+    """Return a follower that has not applied its committed entries yet, as under load."""
+    server = follower(1, 1, 1, 3, 3)
+    server.raft.step("b", Heartbeat(TERM, 3))
+    server.raft.advance(server.raft.ready())
+    assert (server.raft.last_applied, server.raft.commit_index) == (1, 3)
+    return server
 
 
 @pytest.mark.parametrize(
@@ -50,8 +55,11 @@ def test_a_heartbeat_acknowledges_no_entries_and_commits_only_those_that_it_name
     server.step("b", AppendEntries(TERM, 9, TERM, (), commit_index=9))
     assert server.reply("b", Heartbeat(TERM, 4, round=7)) == HeartbeatReply(TERM, 7)
     assert server.raft.commit_index == 4
+
+
+def test_the_commit_index_never_goes_back(server: Lone) -> None:
     server.step("b", Heartbeat(TERM, 0))
-    assert server.raft.commit_index == 4
+    assert server.raft.commit_index == 3
 
 
 @pytest.mark.parametrize("index", [2, 3])
@@ -81,7 +89,7 @@ def test_a_snapshot_that_conflicts_with_the_tail_replaces_all_of_it(server: Lone
     assert server.raft.snapshot_received(meta(5, TERM))
     assert server.flush() == [Envelope("b", AppendReply(TERM, True, 5))]
     assert (server.raft.log.last_index, server.raft.log.last_term, server.raft.snapshot) == (5, TERM, meta(5, TERM))
-    assert [entry.index for entry in server.effects("committed")] == [1, 2, 3]
+    assert (server.raft.last_applied, server.effects("committed")[1:]) == (5, []), "the snapshot has their effects"
 
 
 def test_a_snapshot_is_acknowledged_to_nobody_while_no_leader_is_known() -> None:
@@ -90,7 +98,21 @@ def test_a_snapshot_is_acknowledged_to_nobody_while_no_leader_is_known() -> None
     assert server.flush() == []
 
 
+def test_a_leader_does_not_acknowledge_an_old_snapshot_to_itself() -> None:
+    server = leader()
+    assert not server.raft.snapshot_received(meta(1))
+    assert server.flush() == []
+
+
+def test_unsaved_entries_before_a_conflict_are_saved_before_they_are_acknowledged() -> None:
+    server = follower()
+    server.raft.step("b", AppendEntries(TERM, 1, 1, entries(2, TERM, TERM), 1))
+    server.step("c", AppendEntries(TERM + 1, 2, TERM, entries(3, TERM + 1), 1))
+    assert [batch.entries for batch in server.effects("batches")] == [entries(2, TERM, TERM + 1)]
+
+
 def test_an_append_that_begins_among_compacted_entries_is_accepted(server: Lone) -> None:
+    server.flush()
     server.raft.snapshot_taken(meta(3), compact_through=3)
     assert server.reply("b", AppendEntries(TERM, 1, 1, entries(2, 1, 1, 1, TERM), 3)) == AppendReply(TERM, True, 5)
     assert server.raft.log.between(4, server.raft.log.last_index) == entries(4, 1, TERM)

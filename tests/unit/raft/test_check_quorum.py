@@ -35,8 +35,8 @@ def test_a_new_leader_waits_only_if_the_receiving_voters_would_complete_a_majori
 
 def waiting_leader() -> Lone:
     """Return a new leader of five that waits. It hears ``b``, and data is on its way to ``c``."""
-    server = in_role(Role.LEADER, configuration=voters("abcde"))
-    server.acknowledge("b", 1)
+    server = in_role(Role.LEADER, configuration=voters("abcde"), draw=max)
+    server.acknowledge("b")
     wait(server, ELECTION_TICKS, hearing="b")
     return server
 
@@ -52,6 +52,7 @@ def wait(server: Lone, ticks: int, hearing: str = "") -> list[Envelope]:
 
 def test_a_leader_that_has_committed_an_entry_does_not_wait() -> None:
     server = leader()
+    server.propose()
     server.tick(ELECTION_TICKS - 1)
     server.raft.still_arriving("b")
     assert server.ticks_as_leader() == 1
@@ -63,6 +64,10 @@ def test_a_waiting_leader_sends_nothing_until_a_majority_responds_again() -> Non
     assert server.propose() + wait(server, 2 * ELECTION_TICKS) == []
     sent = server.tick(SETTINGS.heartbeat_ticks, hearing="c")
     assert receivers(sent, Heartbeat) == "bcde" and messages(sent, AppendEntries, "b")
+
+
+def test_a_leader_stops_waiting_when_no_more_data_arrives() -> None:
+    assert waiting_leader().ticks_as_leader() == SETTINGS.heartbeat_ticks
 
 
 def test_a_voter_that_got_no_heartbeats_during_the_wait_has_one_timeout_to_respond() -> None:

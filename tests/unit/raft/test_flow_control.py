@@ -17,8 +17,8 @@ from minicloud.raft.messages import (
 from minicloud.raft.reads import AWAITING_TICKS, NO_READ
 from minicloud.raft.replication import BUSY_COMMITS, LARGE_BATCH_BYTES, MAX_PROBE_BYTES
 from minicloud.raft.role import Role
-from tests.unit.raft.lone import TERM, Lone, in_role, leader, messages, meta, receivers
-from tests.unit.raft.network import ELECTION_TICKS, SETTINGS
+from tests.unit.raft.lone import ABC, TERM, Lone, in_role, leader, messages, meta, receivers
+from tests.unit.raft.network import ELECTION_TICKS, SETTINGS, learner
 
 HEARTBEAT_TICKS = SETTINGS.heartbeat_ticks
 
@@ -62,6 +62,18 @@ def test_a_rejected_probe_is_followed_at_once_by_one_where_the_logs_may_agree(
     (probe,) = messages(server.step("b", rejection(7, hint_index, hint_term)))
     assert (probe.prev_log_index, probe.prev_log_term) == (probed, server.raft.log.term_at(probed))
     assert server.step("b", rejection(7, hint_index, hint_term)) == [], "that probe was answered before"
+
+
+@pytest.mark.parametrize("event", ["link_up", "link_lost", "message_lost"])
+def test_a_lost_probe_is_repeated_where_it_was(event: str) -> None:
+    """Starting from ``match_index``, which is still 0, would send the whole log or a snapshot."""
+    server = in_role(Role.LEADER, 1, 1)
+    getattr(server.raft, event)("b")
+    assert set(appends(server.flush() + server.tick(HEARTBEAT_TICKS))) == {(3, 1)}
+
+
+def test_the_first_acknowledgement_decides_where_the_entries_continue() -> None:
+    assert appends(in_role(Role.LEADER, 1, 1).acknowledge("b", 2)) == [(2, 2)]
 
 
 def test_a_rejection_never_counts_as_a_copy() -> None:
@@ -154,6 +166,12 @@ def test_a_sign_of_progress_postpones_the_repetition(sign) -> None:
     assert ticks_until_repeated(server) == ELECTION_TICKS
 
 
+def test_only_the_oldest_of_the_lost_messages_is_repeated_at_first() -> None:
+    server = leader(max_append_bytes=1)
+    server.propose(1, 1, 1)
+    assert appends(server.tick(ELECTION_TICKS, hearing="bc")) == [(2, 1)]
+
+
 def test_an_idle_leader_sends_only_heartbeats() -> None:
     sent = leader().tick(3 * ELECTION_TICKS, hearing="bc")
     assert set(messages(sent)) == {Heartbeat(TERM, 2)}
@@ -223,6 +241,25 @@ def test_nothing_but_its_result_ends_or_repeats_a_snapshot() -> None:
     assert appends(server.acknowledge("b", 5)) == [(5, 1)]
 
 
+def test_entries_that_were_in_flight_before_a_snapshot_do_not_time_it_out() -> None:
+    server = leader(max_append_bytes=1, max_inflight_messages=2)
+    server.propose(1, 1, 1)
+    server.acknowledge("c", 4)
+    server.acknowledge("c")
+    server.raft.snapshot_taken(meta(5, TERM), 5)
+    server.acknowledge("b", 3)
+    server.tick(2 * ELECTION_TICKS, hearing="bc")
+    assert server.effects("snapshots_wanted") == ["b"]
+
+
+def test_a_snapshot_that_is_wanted_while_the_leader_saves_is_not_forgotten() -> None:
+    server = compacted()
+    server.raft.propose([b"x"])
+    server.raft.advance(server.raft.ready())
+    server.step("b", rejection(4, 1))
+    assert server.effects("snapshots_wanted") == ["b"]
+
+
 def test_a_snapshot_ends_if_the_follower_turns_out_to_have_the_compacted_entries() -> None:
     assert appends(sending_snapshot(through_index=3).acknowledge("b", 3)) == [(3, 3)]
 
@@ -245,7 +282,7 @@ def test_a_snapshot_that_fails_after_the_follower_has_caught_up_changes_nothing(
 
 def test_a_follower_counts_as_loading_a_snapshot_until_it_has_all_committed_entries() -> None:
     """So long, the node keeps the entries after that snapshot."""
-    server = sending_snapshot()
+    server = sending_snapshot(through_index=3)
     server.propose()
     for acknowledged, snapshot_index in ((5, 5), (6, 0)):
         server.acknowledge("b", acknowledged)
@@ -284,6 +321,23 @@ def test_a_commit_is_announced_only_once_and_only_to_followers_that_have_the_ent
     server.raft.step("b", AppendReply(TERM, True, 4))
     assert [(type(each), each.commit_index) for each in messages(server.propose())] == [(AppendEntries, 4)] * 2
     assert server.tick() == []
+
+
+def test_a_commit_is_announced_in_the_ready_that_applies_it() -> None:
+    server = leader()
+    server.raft.propose([b"x"])
+    server.raft.advance(server.raft.ready())
+    for node_id in "bc":
+        server.raft.step(node_id, AppendReply(TERM, True, 3))
+    server.flush()
+    assert messages(server.readies[-1].messages_before_sync) == [Heartbeat(TERM, 3)] * 2
+
+
+def test_the_next_tick_of_a_busy_leader_tells_learners_of_commits_too() -> None:
+    server = leader(configuration=ABC.with_member(learner("l")))
+    make_busy(server)
+    assert server.acknowledge("l") == []
+    assert receivers(server.tick(), Heartbeat) == "bcl"
 
 
 def test_an_append_announces_a_commit_only_up_to_its_own_entries() -> None:

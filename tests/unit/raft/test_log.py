@@ -281,8 +281,8 @@ def test_an_encoding_beyond_the_limit_is_cached_alone() -> None:
 
 def test_the_log_can_be_compacted_again_before_its_entries_are_freed() -> None:
     raft_log = log(1, 2, 3, 4, 5)
-    raft_log.compact(1)
-    raft_log.compact(3)
+    for index in (2, 3):
+        raft_log.compact(index)
     assert raft_log.between(4, 5) == [entry(4, 4), entry(5, 5)]
     assert raft_log.byte_size == 2 * entry_bytes(entry(4))
 
@@ -297,3 +297,21 @@ def test_a_configuration_that_is_replaced_within_the_compacted_entries_is_forgot
     raft_log.compact(2)
     assert raft_log.configuration_at(1) == (2, voters("ab"))
     assert raft_log.configurations_from(2) == [voters("ab")]
+
+
+def test_sizes_are_right_after_entries_were_replaced() -> None:
+    raft_log = log(1)
+    raft_log.append([entry(2, data=bytes(1000))])
+    raft_log.truncate_from(2)
+    raft_log.append([entry(2), entry(3)])
+    assert raft_log.byte_size == 3 * entry_bytes(entry(1))
+    raft_log.reset_to(meta(9))
+    raft_log.append([entry(10, data=bytes(1000))])
+    assert raft_log.byte_size == entry_bytes(entry(10, data=bytes(1000)))
+
+
+def test_compaction_keeps_the_configuration_that_an_uncommitted_one_may_fall_back_to() -> None:
+    raft_log = RaftLog(None, [configuration_entry(1, "a"), entry(2), configuration_entry(3, "ab")])
+    raft_log.compact(2)
+    raft_log.truncate_from(3)
+    assert raft_log.configuration == voters("a")

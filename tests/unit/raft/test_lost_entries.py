@@ -9,7 +9,7 @@ from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat
 from minicloud.raft.progress import Acknowledged
 from minicloud.raft.role import Role
 from tests.unit.raft.lone import TERM, Lone, leader, messages
-from tests.unit.raft.network import SETTINGS, member, voters
+from tests.unit.raft.network import SETTINGS, learner, member, voters
 
 
 def with_folder(instance_id: str):
@@ -104,3 +104,21 @@ def test_a_follower_stays_with_its_leader_when_another_member_has_new_data() -> 
     server.step("b", Heartbeat(TERM, 0))
     server.raft.link_up("c", has_new_data=True)
     assert (server.flush(), server.raft.leader_id) == ([], "b")
+
+
+def test_a_commit_stays_although_a_follower_that_was_needed_for_it_has_lost_its_data() -> None:
+    server = leader(max_apply_entries=1)
+    server.propose(1, 1, 1, 1)
+    server.raft.step("b", AppendReply(TERM, True, 6))
+    server.raft.step("c", AppendReply(TERM, True, 5))
+    assert server.raft.acknowledged_by("b") == Acknowledged(TERM, match_index=6, commit_index=6)
+    server.raft.link_up("b", has_new_data=True)
+    server.propose()
+    assert server.raft.last_applied == 6
+
+
+@pytest.mark.parametrize("removed", ["b", "l"])
+def test_the_removal_of_a_member_keeps_what_the_others_have_acknowledged(removed: str) -> None:
+    server = leader(configuration=with_folder("one").with_member(learner("l")).with_member(learner("m")))
+    server.raft.change_configuration(server.raft.configuration.without(removed))
+    assert [server.raft.acknowledged_by(node_id).match_index for node_id in "cm"] == [2, 2]

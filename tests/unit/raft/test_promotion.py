@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.raft.messages import AppendEntries, AppendReply, InstallSnapshot
+from tests.unit.raft.lone import ABC, leader
 from tests.unit.raft.network import ELECTION_TICKS, RaftNetwork, learner, led
 
 
@@ -92,11 +93,20 @@ def test_a_learner_behind_a_slow_link_is_promoted_after_a_round_within_an_electi
     network = led("a", non_members="b")
     network.tick(count=3 * ELECTION_TICKS)
     network.holding = lambda packet: isinstance(packet.message, AppendEntries)
-    leader = network["a"]
-    target_index = network.change(leader.configuration.with_member(learner("b")))
+    raft = network["a"]
+    target_index = network.change(raft.configuration.with_member(learner("b")))
     network.propose(b"x")
     network.tick(count=round_ticks)
-    leader.step("b", AppendReply(leader.current_term, True, target_index - 1))
+    raft.step("b", AppendReply(raft.current_term, True, target_index - 1))
     assert not is_promotable(network), "the round is not over"
-    leader.step("b", AppendReply(leader.current_term, True, target_index))
+    raft.step("b", AppendReply(raft.current_term, True, target_index))
     assert is_promotable(network) == promotable
+
+
+def test_a_round_ends_only_when_the_learner_has_even_the_uncommitted_entries_from_its_start() -> None:
+    server = leader(configuration=ABC.with_member(learner("d")))
+    server.tick(ELECTION_TICKS, hearing="bcd")
+    server.raft.propose([b"x", b"x"])
+    server.acknowledge("d", 2)
+    server.acknowledge("d", 3)
+    assert server.raft.caught_up_learner() is None

@@ -40,6 +40,16 @@ def test_only_a_majority_of_voters_that_echo_the_round_confirms_a_read() -> None
     assert server.effects("read_states") == [ReadState(7, 2)]
 
 
+def test_a_late_echo_of_an_earlier_round_confirms_no_later_read() -> None:
+    """Another leader may have been elected between the two rounds."""
+    server = leader()
+    read(server)
+    server.step("b", HeartbeatReply(TERM, 1))
+    read(server, 8)
+    server.step("c", HeartbeatReply(TERM, 1))
+    assert server.effects("read_states") == [ReadState(7, 2)]
+
+
 def test_a_read_gets_the_commit_index_from_the_start_of_its_round() -> None:
     """A lower index could miss a write. A higher one would wait for writes that do not concern the read."""
     server = leader()
@@ -100,7 +110,7 @@ def test_a_leader_that_is_elected_again_begins_new_rounds_without_its_old_reads(
 
 
 def test_a_follower_gives_up_each_read_an_election_timeout_after_it_has_asked() -> None:
-    server = follower()
+    server = follower(draw=max)
     server.tick(3)
     assert read(server) == [Envelope("b", ReadIndexRequest(TERM, 7))]
     aborted = []
@@ -113,6 +123,14 @@ def test_a_follower_gives_up_each_read_an_election_timeout_after_it_has_asked() 
     assert aborted[-4:] == [[], [7], [7, 8], [7, 8]]
     server.step("b", ReadIndexReply(TERM, 7, 1))
     assert server.effects("read_states") == []
+
+
+def test_a_read_that_was_aborted_by_a_change_of_leader_gets_no_second_result() -> None:
+    server = follower()
+    read(server)
+    server.step("c", Heartbeat(TERM + 1, 1))
+    server.step("c", ReadIndexReply(TERM + 1, 7, 1))
+    assert (server.effects("reads_aborted"), server.effects("read_states")) == ([7], [])
 
 
 def test_a_follower_takes_the_leaders_read_index_although_it_lacks_those_entries() -> None:

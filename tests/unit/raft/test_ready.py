@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import weakref
+
 import pytest
 
 from minicloud.raft.entries import EntryKind, HardState
@@ -19,7 +21,7 @@ from minicloud.raft.messages import (
 from minicloud.raft.ready import Ready
 from minicloud.raft.role import Role
 from tests.unit.raft.lone import TERM, Lone, chunk, entries, follower, in_role, leader, messages, meta
-from tests.unit.raft.network import SETTINGS, entries_of
+from tests.unit.raft.network import SETTINGS, entries_of, voters
 
 
 def next_ready(server: Lone) -> Ready:
@@ -185,3 +187,25 @@ def test_entries_are_encoded_once_for_the_disks_and_the_links() -> None:
     following.step("b", appends[0])
     saved = [leading.effects("batches")[-1], following.effects("batches")[-1]]
     assert [each.encoded for each in (*appends, *saved)] == [b"xy"] * 4
+
+
+def test_entries_are_saved_in_batches_of_bounded_size() -> None:
+    """A batch becomes one record of the log, whose size is limited."""
+    server = leader()
+    server.readies.clear()
+    server.propose(*[SETTINGS.max_append_bytes // 2] * 3)
+    assert [len(batch.entries) for batch in server.effects("batches")] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("later", [Lone.tick, Lone.propose])
+def test_compacted_entries_are_freed_by_the_next_tick_or_write(later) -> None:
+    server = leader(configuration=voters("a"))
+    command = set()
+    reference = weakref.ref(command)
+    server.raft.propose([command])
+    server.flush()
+    del command
+    server.readies.clear()
+    server.raft.snapshot_taken(meta(3, TERM), 3)
+    later(server)
+    assert reference() is None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.raft.errors import Rejected, TransferPending
+from minicloud.raft.errors import InvalidChange, Rejected, TransferPending
 from minicloud.raft.messages import AppendReply, Envelope, TimeoutNow
 from minicloud.raft.role import Role
 from tests.unit.raft.lone import ABC, TERM, follower, leader, receivers
@@ -38,6 +38,20 @@ def test_the_target_of_a_transfer_is_told_once_and_only_when_it_has_acknowledged
         server.propose()
 
 
+def test_a_transfer_waits_for_entries_that_the_leader_has_not_saved_yet() -> None:
+    """The target could not win the leader's vote without them."""
+    server = leader()
+    server.raft.propose([b"x"])
+    server.raft.transfer_leadership("c")
+    assert receivers(server.flush(), TimeoutNow) == ""
+
+
+def test_a_voter_whose_demotion_is_not_committed_yet_is_no_successor() -> None:
+    server = leader()
+    server.raft.change_configuration(ABC.with_member(learner("b")))
+    assert server.raft.transfer_leadership(None) == "c"
+
+
 def test_a_transfer_outlasts_a_new_link_of_its_target() -> None:
     server = leader()
     server.raft.transfer_leadership("c")
@@ -68,3 +82,18 @@ def test_the_removal_of_a_voter_commits_what_the_remaining_majority_has() -> Non
     assert server.raft.change_configuration(voters("a")) == (4, TERM)
     server.flush()
     assert server.raft.commit_index == 4
+
+
+def test_the_last_voter_cannot_be_removed() -> None:
+    server = leader(configuration=voters("a").with_member(learner("b")))
+    with pytest.raises(InvalidChange):
+        server.raft.change_configuration(server.raft.configuration.without("a"))
+
+
+def test_a_removed_leader_names_no_successor_that_lacks_its_unsaved_entries() -> None:
+    server = leader(configuration=voters("ab"))
+    server.raft.change_configuration(voters("b"))
+    server.flush()
+    server.raft.propose([b"x"])
+    assert receivers(server.acknowledge("b", 3), TimeoutNow) == ""
+    assert server.raft.role is Role.FOLLOWER

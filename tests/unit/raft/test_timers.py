@@ -5,87 +5,25 @@ A restart too many loses no data. But it lets a confused peer prevent elections,
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from operator import methodcaller
 
 import pytest
 
-from minicloud.raft.core import Raft
 from minicloud.raft.messages import (
-    AppendEntries,
-    AppendReply,
     Heartbeat,
-    HeartbeatReply,
-    InstallSnapshotReply,
     Message,
     PreVoteReply,
     PreVoteRequest,
-    ReadIndexReply,
-    ReadIndexRequest,
-    TimeoutNow,
     VoteReply,
     VoteRequest,
 )
 from minicloud.raft.role import Role
-from tests.unit.raft.lone import ABC, TERM, Lone, chunk, entries, follower, in_role, leader, meta, receivers
+from tests.unit.raft.events import NO_NEWS, NO_NEWS_FOR_OTHERS, Event, arrives, from_leader, replies
+from tests.unit.raft.lone import ABC, TERM, Lone, follower, in_role, leader, receivers
 from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, learner, voters
 
 EARLIER_TICKS = 3
 """How much of a timeout has passed when the event of a test happens."""
-
-Event = Callable[[Raft], object]
-
-
-def arrives(message: Message, sender: str = "c") -> Event:
-    return methodcaller("step", sender, message)
-
-
-def replies(term: int) -> list[Message]:
-    return [
-        AppendReply(term, True, 1),
-        AppendReply(term, False, 1),
-        HeartbeatReply(term, 0),
-        InstallSnapshotReply(term, 1, 0),
-    ]
-
-
-def from_leader(term: int) -> list[Message]:
-    """Return a heartbeat, appends that are new, outdated and rejected, and snapshots that are new and outdated."""
-    return [
-        Heartbeat(term, 0),
-        AppendEntries(term, 1, 1, entries(2, term), 0),
-        AppendEntries(term, 0, 0, (), 0),
-        AppendEntries(term, 9, term, (), 0),
-        chunk(9, term=term),
-        chunk(0, term=term),
-    ]
-
-
-NO_NEWS: list[Event] = [
-    *map(arrives, from_leader(TERM - 1)),
-    *map(arrives, replies(TERM - 1)),
-    arrives(TimeoutNow(TERM - 1)),
-    arrives(VoteRequest(TERM - 1, 9, TERM)),
-    arrives(VoteRequest(TERM, 0, 0)),
-    arrives(VoteReply(TERM, False)),
-    arrives(PreVoteRequest(TERM + 1, 9, TERM)),
-    arrives(PreVoteRequest(TERM + 1, 0, 0)),
-    arrives(PreVoteReply(TERM, False)),
-    arrives(PreVoteReply(TERM + 2, True)),
-    arrives(ReadIndexRequest(TERM, 1)),
-    arrives(ReadIndexReply(TERM, 1, 1), "b"),
-    methodcaller("read_index", 1),
-    methodcaller("await_commits"),
-    methodcaller("link_up", "b"),
-    methodcaller("link_lost", "c"),
-    methodcaller("message_lost", "b"),
-    methodcaller("snapshot_failed", "b"),
-    methodcaller("removal_claimed", 1),
-]
-"""Events that show neither a live leader, nor a follower that accepts this leader."""
-
-NO_NEWS_FOR_OTHERS = [*NO_NEWS, *map(arrives, replies(TERM)), methodcaller("still_arriving", "c")]
-"""The same for a server that does not lead."""
 
 
 def after(server: Lone, event: Event) -> Lone:
@@ -162,7 +100,8 @@ def test_a_pause_of_the_server_itself_causes_no_timeout() -> None:
 
 @pytest.mark.parametrize(("draw", "ticks"), [(min, 1), (max, 3)])
 def test_a_closed_link_to_the_leader_shortens_the_timeout_to_a_random_delay(draw, ticks: int) -> None:
-    assert after(follower(draw=draw), methodcaller("link_lost", "b")).ticks_until_pre_vote() == ticks
+    server = after(follower(draw=draw), arrives(Heartbeat(TERM, 0), "b"))
+    assert after(server, methodcaller("link_lost", "b")).ticks_until_pre_vote() == ticks
 
 
 def test_a_closed_link_never_postpones_an_election() -> None:
@@ -207,7 +146,6 @@ def test_only_replies_in_its_term_keep_a_leader_in_office() -> None:
         methodcaller("propose", [b"x"]),
         methodcaller("transfer_leadership", "b"),
         methodcaller("change_configuration", ABC.with_member(learner("d"))),
-        methodcaller("snapshot_taken", meta(2, TERM), 2),
         methodcaller("still_arriving", "b"),
     ]
     strangers = [arrives(reply, "z") for reply in replies(TERM)]
@@ -242,7 +180,8 @@ def test_all_members_get_heartbeats_at_the_configured_interval() -> None:
 
 def test_no_event_postpones_the_heartbeats() -> None:
     """Otherwise, steady traffic with one follower would let the others time out."""
-    for event in [*NO_NEWS, *map(arrives, replies(TERM)), methodcaller("propose", [b"x"])]:
+    own_work = [methodcaller("propose", [b"x"]), methodcaller("change_configuration", ABC)]
+    for event in [*NO_NEWS_FOR_OTHERS, *own_work]:
         server = after(leader(heartbeat_ticks=EARLIER_TICKS + 2), event)
         server.tick()
         assert receivers(server.tick(), Heartbeat) == "bc", event

@@ -19,7 +19,19 @@ from minicloud.raft.messages import (
 )
 from minicloud.raft.role import Role
 from minicloud.raft.terms import MAX_TERM_JUMP
-from tests.unit.raft.lone import ABC, TERM, Lone, configuration_entry, follower, in_role, leader, messages, receivers
+from tests.unit.raft.lone import (
+    ABC,
+    TERM,
+    Lone,
+    chunk,
+    configuration_entry,
+    entries,
+    follower,
+    in_role,
+    leader,
+    messages,
+    receivers,
+)
 from tests.unit.raft.network import ELECTION_TICKS, learner, member, voters
 
 BALLOTS = pytest.mark.parametrize(
@@ -113,6 +125,17 @@ def test_a_candidate_is_compared_with_the_whole_log_committed_or_not(
     assert Lone(2, 3, 3).reply("c", request_kind(TERM + 1, last_index, last_term)).granted == granted
 
 
+def test_entries_that_are_not_saved_yet_count_in_an_election() -> None:
+    """Their acknowledgement is already queued, so they may commit."""
+    server = follower(TERM)
+    server.raft.step("b", AppendEntries(TERM, 2, TERM, entries(3, TERM), 1))
+    for _ in range(ELECTION_TICKS):
+        server.raft.tick()
+    sent = server.step("c", VoteRequest(TERM + 1, 2, TERM))
+    assert messages(sent, VoteReply) == [VoteReply(TERM + 1, False)]
+    assert messages(sent, PreVoteRequest, "c") == [PreVoteRequest(TERM + 1, 3, TERM)]
+
+
 def test_a_candidate_names_its_last_entry_and_asks_only_the_other_voters() -> None:
     server = follower(2, 3, configuration=ABC.with_member(learner("d")))
     assert server.tick(ELECTION_TICKS) == [Envelope(voter, PreVoteRequest(TERM + 1, 3, 3)) for voter in "bc"]
@@ -126,6 +149,7 @@ def test_a_candidate_names_entries_that_it_has_not_saved_yet() -> None:
     server = follower()
     server.raft.step("b", AppendEntries(TERM, 1, 1, [configuration_entry(2, ABC, TERM)], 0))
     assert messages(server.step("b", TimeoutNow(TERM)), VoteRequest) == [VoteRequest(TERM + 1, 2, TERM, True)] * 2
+    assert server.raft.log.last_index == server.effects("batches")[-1].entries[-1].index
 
 
 # Counting
@@ -157,6 +181,22 @@ def test_the_grants_of_an_earlier_campaign_do_not_count(role: Role, reply: type,
     server.ticks_until_pre_vote()
     server.step("c", PreVoteReply(TERM + 1, True))
     assert server.raft.role is Role.PRE_CANDIDATE
+
+
+@BALLOTS
+def test_grants_that_arrive_after_the_leaders_message_do_not_count(
+    role: Role, reply: type, term: int, next_role: Role
+) -> None:
+    server = in_role(role)
+    server.step("b", Heartbeat(TERM, 0))
+    assert server.step("b", reply(term, True)) + server.step("c", reply(term, True)) == []
+    assert (server.raft.role, server.raft.leader_id) == (Role.FOLLOWER, "b")
+
+
+def test_the_only_voter_does_not_lead_a_term_in_which_it_has_not_voted() -> None:
+    server = Lone(configuration=voters("a"))
+    server.step("b", HeartbeatReply(TERM + 1, 0))
+    assert server.raft.role is Role.FOLLOWER
 
 
 def test_pre_votes_and_votes_do_not_count_as_each_other() -> None:
@@ -199,6 +239,14 @@ def test_a_learner_campaigns_as_soon_as_its_log_has_its_promotion() -> None:
     assert server.ticks_until_pre_vote() == ELECTION_TICKS
 
 
+def test_a_server_stops_campaigning_as_soon_as_its_removal_is_committed() -> None:
+    server = follower()
+    server.raft.step("b", AppendEntries(TERM, 1, 1, [configuration_entry(2, voters("bc"), TERM)], 2))
+    assert server.raft.committed_configuration == (2, voters("bc"))
+    server.step("b", TimeoutNow(TERM))
+    assert server.raft.role is Role.FOLLOWER
+
+
 def test_only_a_new_claim_of_removal_stops_campaigns_and_only_until_a_leader_is_heard() -> None:
     server = Lone(1, 1)
     assert not server.raft.removal_claimed(1), "the server has that configuration, and is a member of it"
@@ -239,3 +287,10 @@ def test_a_term_that_no_cluster_can_have_reached_is_accepted_only_by_chance(jump
         with pytest.raises(ProtocolViolation, match="b claims term"):
             server.step("b", Heartbeat(TERM + jump, 0))
         assert server.raft.current_term == TERM
+
+
+@pytest.mark.parametrize("message", [Heartbeat(TERM, 0), AppendEntries(TERM, 1, 1, (), 0), chunk(9)])
+def test_every_message_of_a_second_leader_violates_the_protocol(message) -> None:
+    """Figure 3, Election Safety."""
+    with pytest.raises(ProtocolViolation, match="b claims to lead"):
+        leader().step("b", message)
