@@ -2,7 +2,6 @@
 
 import pytest
 
-from minicloud.raft.check_quorum import PATIENT_TIMEOUTS
 from minicloud.raft.messages import (
     AppendEntries,
     Envelope,
@@ -17,7 +16,7 @@ from tests.unit.raft.lone import TERM, Lone, in_role, leader, messages, receiver
 from tests.unit.raft.network import ELECTION_TICKS, SETTINGS, led, voters
 
 
-@pytest.mark.parametrize(("receivers", "timeouts"), [("", 1), ("c", 1), ("cd", PATIENT_TIMEOUTS)])
+@pytest.mark.parametrize(("receivers", "timeouts"), [("", 1), ("c", 1), ("cd", 10)])
 def test_a_new_leader_waits_only_if_the_receiving_voters_would_complete_a_majority(receivers, timeouts) -> None:
     network = led("abcde")
     network.isolate("b")

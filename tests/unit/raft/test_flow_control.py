@@ -218,7 +218,7 @@ def test_a_follower_that_has_the_last_compacted_entry_needs_no_snapshot() -> Non
     assert not server.effects("snapshots_wanted")
 
 
-def test_a_log_can_be_compacted_further_up_to_its_snapshot() -> None:
+def test_only_a_newer_snapshot_counts_and_the_log_is_compacted_only_up_to_it() -> None:
     server = compacted(through_index=2)
     server.raft.snapshot_taken(meta(5, TERM), 3)
     server.raft.snapshot_taken(meta(4), 3)
@@ -227,6 +227,8 @@ def test_a_log_can_be_compacted_further_up_to_its_snapshot() -> None:
         server.raft.compact_log(6)
     server.raft.compact_log(5)
     assert server.raft.log.first_index == 6
+    server.raft.snapshot_taken(meta(6, TERM), 6)
+    assert (server.raft.snapshot, server.raft.log.first_index) == (meta(6, TERM), 7)
 
 
 def test_nothing_but_its_result_ends_or_repeats_a_snapshot() -> None:
@@ -325,12 +327,10 @@ def test_a_commit_is_announced_only_once_and_only_to_followers_that_have_the_ent
 
 def test_a_commit_is_announced_in_the_ready_that_applies_it() -> None:
     server = leader()
-    server.raft.propose([b"x"])
-    server.raft.advance(server.raft.ready())
-    for node_id in "bc":
-        server.raft.step(node_id, AppendReply(TERM, True, 3))
-    server.flush()
-    assert messages(server.readies[-1].messages_before_sync) == [Heartbeat(TERM, 3)] * 2
+    server.propose()
+    server.raft.step("b", AppendReply(TERM, True, 3))
+    ready = server.raft.ready()
+    assert ready.committed and ready.messages_before_sync == [Envelope("b", Heartbeat(TERM, 3))]
 
 
 def test_the_next_tick_of_a_busy_leader_tells_learners_of_commits_too() -> None:
@@ -349,7 +349,7 @@ def test_an_append_announces_a_commit_only_up_to_its_own_entries() -> None:
     assert messages(server.acknowledge("c")) == [Heartbeat(TERM, 4)]
 
 
-@pytest.mark.parametrize(("ticks", "told"), [(AWAITING_TICKS - 1, "c"), (AWAITING_TICKS, "")])
+@pytest.mark.parametrize(("ticks", "told"), [(ELECTION_TICKS, "c"), (AWAITING_TICKS - 1, "c"), (AWAITING_TICKS, "")])
 def test_a_busy_leader_announces_commits_at_once_for_a_while_after_a_follower_has_asked(ticks: int, told: str) -> None:
     server = leader()
     server.tick(hearing="bc")

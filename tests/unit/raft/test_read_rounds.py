@@ -42,11 +42,13 @@ def test_only_a_majority_of_voters_that_echo_the_round_confirms_a_read() -> None
 
 def test_a_late_echo_of_an_earlier_round_confirms_no_later_read() -> None:
     """Another leader may have been elected between the two rounds."""
-    server = leader()
+    server = leader(configuration=voters("abcde"))
     read(server)
-    server.step("b", HeartbeatReply(TERM, 1))
+    for voter in "bc":
+        server.step(voter, HeartbeatReply(TERM, 1))
     read(server, 8)
-    server.step("c", HeartbeatReply(TERM, 1))
+    server.step("d", HeartbeatReply(TERM, 1))
+    server.step("b", HeartbeatReply(TERM, 2))
     assert server.effects("read_states") == [ReadState(7, 2)]
 
 

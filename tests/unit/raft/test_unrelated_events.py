@@ -6,6 +6,7 @@ from operator import methodcaller
 
 import pytest
 
+from minicloud.raft.core import Raft
 from minicloud.raft.messages import (
     AppendEntries,
     AppendReply,
@@ -14,13 +15,14 @@ from minicloud.raft.messages import (
     InstallSnapshotReply,
     PreVoteReply,
     PreVoteRequest,
+    ReadIndexReply,
     ReadIndexRequest,
     VoteReply,
 )
 from minicloud.raft.ready import ReadState
 from minicloud.raft.role import Role
 from tests.unit.raft.events import NO_NEWS, NO_NEWS_FOR_OTHERS, arrives, from_leader
-from tests.unit.raft.lone import TERM, Lone, entries, follower, in_role, leader, messages
+from tests.unit.raft.lone import TERM, Lone, entries, follower, in_role, leader, messages, meta
 from tests.unit.raft.network import ELECTION_TICKS, SETTINGS, voters
 
 FIVE = voters("abcde")
@@ -40,6 +42,39 @@ FROM_D = [
 OF_A_LEADER = [*NO_NEWS_FOR_OTHERS, *FROM_D]
 
 
+def read_through_the_leader(raft: Raft) -> None:
+    raft.read_index(7)
+    raft.step("b", ReadIndexReply(TERM, 7, 3))
+
+
+OF_A_FOLLOWER = [
+    *NO_NEWS_FOR_OTHERS,
+    *(arrives(message, "b") for message in from_leader(TERM)),
+    read_through_the_leader,
+    methodcaller("link_lost", "b"),
+    methodcaller("snapshot_received", meta(1)),
+    methodcaller("step_down"),
+    lambda raft: [raft.tick() for _ in range(ELECTION_TICKS)],
+]
+
+
+def test_a_follower_keeps_its_vote() -> None:
+    for event in [*OF_A_FOLLOWER, methodcaller("snapshot_received", meta(9))]:
+        server = follower(voted_for="b")
+        event(server.raft)
+        server.flush()
+        assert not any(ready.hard_state for ready in server.readies), event
+
+
+def test_a_leader_that_backs_up_keeps_its_vote_its_transfer_and_its_heartbeats() -> None:
+    server = in_role(Role.LEADER, 1, 1)
+    server.raft.transfer_leadership("b")
+    server.tick(SETTINGS.heartbeat_ticks - 1)
+    assert messages(server.step("b", AppendReply(TERM, False, 3, 1, 1)), AppendEntries)
+    assert messages(server.tick(), Heartbeat, "c")
+    assert (server.raft.voted_for, server.raft.transfer_target) == ("a", "b")
+
+
 @pytest.mark.parametrize(
     ("role", "grant"), [(Role.PRE_CANDIDATE, PreVoteReply(TERM + 1, True)), (Role.CANDIDATE, VoteReply(TERM, True))]
 )
@@ -53,7 +88,7 @@ def test_a_campaign_keeps_its_votes(role: Role, grant) -> None:
 
 
 def test_a_claim_of_removal_stays() -> None:
-    for event in NO_NEWS_FOR_OTHERS:
+    for event in [*NO_NEWS_FOR_OTHERS, methodcaller("link_lost", "b")]:
         server = follower()
         server.raft.removal_claimed(9)
         event(server.raft)
@@ -70,7 +105,7 @@ def test_the_doubt_about_a_leader_whose_link_has_closed_stays() -> None:
 
 
 def test_a_followers_new_entries_are_still_saved_and_not_committed() -> None:
-    for event in [*NO_NEWS_FOR_OTHERS, *(arrives(message, "b") for message in from_leader(TERM))]:
+    for event in OF_A_FOLLOWER:
         server = follower()
         server.raft.step("b", AppendEntries(TERM, 1, 1, entries(2, TERM, TERM), 1))
         event(server.raft)

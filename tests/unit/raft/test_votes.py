@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
+from minicloud.raft.entries import HardState
 from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import (
     AppendEntries,
@@ -13,12 +14,15 @@ from minicloud.raft.messages import (
     HeartbeatReply,
     PreVoteReply,
     PreVoteRequest,
+    ReadIndexReply,
+    ReadIndexRequest,
     TimeoutNow,
     VoteReply,
     VoteRequest,
 )
 from minicloud.raft.role import Role
 from minicloud.raft.terms import MAX_TERM_JUMP
+from tests.unit.raft.events import from_leader, replies
 from tests.unit.raft.lone import (
     ABC,
     TERM,
@@ -261,11 +265,27 @@ def test_only_a_new_claim_of_removal_stops_campaigns_and_only_until_a_leader_is_
 @pytest.mark.parametrize("role", [Role.FOLLOWER, Role.PRE_CANDIDATE])
 def test_timeout_now_starts_an_election_without_a_pre_vote(role: Role) -> None:
     """Thesis, section 3.10."""
-    sent = in_role(role).step("b", TimeoutNow(TERM))
+    server = in_role(role)
+    sent = server.step("b", TimeoutNow(TERM))
+    assert server.readies[-1].hard_state == HardState(TERM + 1, "a")
     assert sent == [Envelope(voter, VoteRequest(TERM + 1, 1, 1, transfer=True)) for voter in "bc"]
 
 
 # Terms
+
+
+@pytest.mark.parametrize("role", Role)
+def test_a_later_term_ends_every_role_but_only_a_leaders_message_names_the_leader(role: Role) -> None:
+    """Figure 2, "All Servers"."""
+    term = TERM + 1
+    refusals = [PreVoteReply(term, False), VoteReply(term, False), ReadIndexReply(term, 1, 0)]
+    for message in [*from_leader(term), *replies(term), *refusals, ReadIndexRequest(term, 1)]:
+        server = in_role(role, voted_for="b")
+        server.readies.clear()
+        server.step("c", message)
+        leader_id = "c" if message in from_leader(term) else None
+        assert (server.raft.role, server.raft.leader_id) == (Role.FOLLOWER, leader_id), message
+        assert server.readies[0].hard_state == HardState(term, ""), message
 
 
 @pytest.mark.parametrize(
