@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from attrs import evolve
 
 from minicloud.raft.errors import InvalidChange, Rejected, TransferPending
 from minicloud.raft.messages import AppendReply, Envelope, TimeoutNow
 from minicloud.raft.role import Role
 from tests.unit.raft.lone import ABC, TERM, follower, leader, receivers
-from tests.unit.raft.network import ELECTION_TICKS, learner, voters
+from tests.unit.raft.network import ELECTION_TICKS, learner, member, voters
 
 
 def test_a_leader_that_steps_down_names_the_responding_voter_with_the_longest_log() -> None:
@@ -96,4 +97,11 @@ def test_a_removed_leader_names_no_successor_that_lacks_its_unsaved_entries() ->
     server.flush()
     server.raft.propose([b"x"])
     assert receivers(server.acknowledge("b", 3), TimeoutNow) == ""
+    assert server.raft.role is Role.FOLLOWER
+
+
+def test_a_leader_whose_data_folder_is_recorded_can_remove_itself() -> None:
+    server = leader(configuration=ABC.with_member(evolve(member("a"), instance_id="one")), instance_id="one")
+    server.raft.change_configuration(voters("bc"))
+    assert receivers(server.flush() + server.acknowledge("bc"), TimeoutNow) == "b"
     assert server.raft.role is Role.FOLLOWER

@@ -88,11 +88,12 @@ def test_an_older_segment_that_is_cut_between_two_records_is_damaged():
 # Torn or damaged
 
 
-@pytest.mark.parametrize("hole_bytes", range(600, 613))
-def test_a_record_right_after_a_hole_proves_that_the_hole_was_synced(hole_bytes):
+@pytest.mark.parametrize("hole_bytes", [600, 601])
+@pytest.mark.parametrize("payload", [b"x", b"x" * 300], ids=["short", "long"])
+def test_a_record_right_after_a_hole_proves_that_the_hole_was_synced(hole_bytes, payload):
     data = EMPTY + bytes(hole_bytes)
-    assert read_newest(with_record(data, b"x", proven=START)).torn
-    assert damage_of(read_newest, with_record(data, b"x", proven=len(data)))[1] == START
+    assert read_newest(with_record(data, payload, proven=START)).torn
+    assert damage_of(read_newest, with_record(data, payload, proven=len(data)))[1] == START
 
 
 def test_a_mark_proves_that_the_last_record_was_synced():
