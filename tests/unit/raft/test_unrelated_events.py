@@ -114,6 +114,15 @@ def test_a_followers_new_entries_are_still_saved_and_not_committed() -> None:
         assert server.raft.commit_index == 1, event
 
 
+def test_entries_that_are_unsaved_when_a_campaign_begins_are_still_saved() -> None:
+    server = follower()
+    server.raft.step("b", AppendEntries(TERM, 1, 1, entries(2, TERM), 1))
+    for _ in range(ELECTION_TICKS):
+        server.raft.tick()
+    server.step("c", PreVoteReply(TERM + 1, True))
+    assert [batch.entries for batch in server.effects("batches")] == [entries(2, TERM)]
+
+
 def test_a_leaders_new_entries_are_still_saved_and_not_committed() -> None:
     for event in OF_A_LEADER:
         server = leader(configuration=FIVE)
