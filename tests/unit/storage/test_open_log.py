@@ -11,7 +11,7 @@ from minicloud.storage.wal.log_reader import read_log
 from minicloud.storage.wal.segment import LOG_FOLDER, LOG_VERSION, segment_path
 from minicloud.wire.entries import encode_entries
 from tests.support.memory_files import MemoryFiles
-from tests.support.storage import entries, entry
+from tests.support.storage import entries, entry, meta
 
 
 @pytest.fixture
@@ -95,3 +95,12 @@ def test_the_log_waits_for_a_new_segment_that_another_program_has_open(disk, mon
     log.begin_segment()
     append(log, [entry(2)])
     assert read_log(disk, None).entries == entries(1, 2)
+
+
+def test_a_log_that_is_replaced_at_the_start_continues_at_the_given_index(disk):
+    append(open_log(disk), entries(1, 2))
+    content = read_log(disk, None)
+    log = Log(disk, Garbage(disk, in_slices=False), 10_000, content)
+    log.replace_at_start(content, next_index=9)
+    append(log, entries(9, 10))
+    assert read_log(disk, meta(8)).entries == entries(9, 10)

@@ -146,6 +146,12 @@ def test_a_single_entry_that_is_missing_after_the_snapshot_is_damage():
     assert found == (segment_path(2), 0, "entries are missing: the log begins at entry 5 instead of 4")
 
 
+def test_a_log_continues_a_snapshot_that_ends_right_before_it_or_at_any_of_its_entries():
+    """Otherwise, the start would discard the entries after the snapshot."""
+    content = read_log(folder({2: segment(2, 5, 6)}), meta(4))
+    assert [index for index in range(9) if content.continues(meta(index))] == [4, 5, 6]
+
+
 @pytest.mark.parametrize("snapshot", [meta(7), meta(6, term=2)], ids=["ends before it", "has another term"])
 def test_a_break_is_damage_unless_the_later_segments_continue_the_snapshot(snapshot):
     files = folder({1: segment(1, 1, 2), 3: segment(3, 5, 6)})
