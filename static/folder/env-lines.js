@@ -11,8 +11,8 @@ const ASSIGNMENT = /^\s*(?:export[ \t]+)?([\p{L}\p{N}_./-]+)[ \t]*=(.*)$/u;
 /** A text field would change or hide these. */
 const CONTROL_CHARACTER = /[^\P{Cc}\t]/u;
 const UNQUOTED = /^(?!['"])([^$#]*)$/;
-/** For python-dotenv, a backslash escapes another backslash or the closing quote. For a shell, it does not. */
-const SINGLE_QUOTED = /^'(?!.*\\[\\'])([^']*)'$/;
+/** Unlike a shell, python-dotenv expands ${NAME} here, and lets a backslash escape a backslash or the closing quote. */
+const SINGLE_QUOTED = /^'(?!.*\\[\\'])(?!.*\$\{)([^']*)'$/;
 const DOUBLE_QUOTED = /^"([^"\\$#]*)"$/;
 /** A backslash that is meant to join two lines. It does not match the end of a path such as C:\logs\. */
 const CONTINUED = /[ \t]\\\n|\\\n[ \t]+[^\s#]/;

@@ -44,6 +44,7 @@ NOT_SIMPLE = [
     "A B=1",
     "A=$B",
     'A="$B"',
+    "A='${B}'",
     r'A="C:\t"',
     r"A='\\server'",
     r"A='C:\logs\'",
