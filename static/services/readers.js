@@ -15,11 +15,14 @@ import { warningsIn } from "./records.js";
  * @property {number} firstRead The number of the read of the records that first showed it.
  * @property {boolean} wasCurrent Whether it has run with the save.
  * @property {boolean} hasStopped
+ * @property {boolean} mayBeRolling Whether all its records have fitted `cloudctl run --rolling`.
  * @property {Instance | null} failure The instance as it last was, if it had failed with the save.
  */
 
 /** A later stop is unlikely to be caused by the save. */
 const COUNT_STOPS_MS = 120_000;
+/** A running instance writes its record every 10 s. */
+const OVERDUE_AFTER_S = 15;
 
 /** The instances of one service that read a saved key. */
 export class Readers {
@@ -45,16 +48,24 @@ export class Readers {
 
   /**
    * Takes the result of a read of the records.
-   * @param {Instance[]} running
+   * @param {Instance[]} reporting The instances that have neither stopped nor fallen silent.
+   * @param {Set<string>} listedNames The instances that have a record, even if they do not run.
    * @param {boolean} countsStops
    */
-  update(running, countsStops) {
+  update(reporting, listedNames, countsStops) {
+    const running = reporting.filter((instance) => this.#seemsAlive(instance));
     if (this.#reads === 0) this.total = running.length;
     if (this.total === 0) return;
     this.#isLossLasting ||= !countsStops && this.lost > 0;
     for (const instance of running) this.#see(instance);
     const names = new Set(running.map(({ name }) => name));
     for (const [name, reader] of this.byName) {
+      const hasPassed = reader.mayBeRolling && !reader.hasStopped && !listedNames.has(name);
+      if (hasPassed) {
+        reader.wasCurrent = true;
+        reader.failure = null;
+        continue;
+      }
       const isCounted = countsStops || reader.failure !== null || (this.#isLossLasting && reader.firstRead > 0);
       if (isCounted && !names.has(name)) reader.hasStopped = true;
     }
@@ -68,15 +79,26 @@ export class Readers {
     return [...this.byName.values()].flatMap(({ hasStopped, failure }) => (hasStopped && failure) || []);
   }
 
+  /**
+   * A killed program leaves its record behind, after a deploy or in a crash loop. So an overdue
+   * record counts only for an instance that we know to have run at the time of the save.
+   * @param {Instance} instance
+   */
+  #seemsAlive({ name, ageS }) {
+    return ageS < OVERDUE_AFTER_S || this.byName.get(name)?.firstRead === 0;
+  }
+
   /** @param {Instance} instance */
   #see(instance) {
     const reader = this.byName.get(instance.name) ?? {
       firstRead: this.#reads,
       wasCurrent: false,
       hasStopped: false,
+      mayBeRolling: true,
       failure: null,
     };
     reader.hasStopped = false; // A silent instance may only have been cut off.
+    reader.mayBeRolling &&= fitsRolling(instance);
     reader.wasCurrent ||= instance.result === "done";
     if (instance.state !== "unconfirmed") reader.failure = hasFailed(instance) ? instance : null;
     this.byName.set(instance.name, reader);
@@ -101,6 +123,14 @@ export class Readers {
       if (reader.hasStopped && newest !== undefined && reader.firstRead < newest.firstRead) reader.failure = null;
     }
   }
+}
+
+/**
+ * With `--rolling`, an instance never reports that it is current. It deletes its record instead.
+ * @param {Instance} instance
+ */
+function fitsRolling({ record }) {
+  return record !== null && record.newest_id !== "" && record.state !== "current" && !record.has_ended;
 }
 
 /** The readers of one save, for each service. */
@@ -146,7 +176,10 @@ export class ReadersOfSave {
     for (const [name, running] of runningByService) {
       if (running.length > 0 && !this.byService.has(name)) this.byService.set(name, new Readers());
     }
-    for (const [name, readers] of this.byService) readers.update(runningByService.get(name) ?? [], countsStops);
+    for (const [name, readers] of this.byService) {
+      const listed = services.find((service) => service.name === name)?.instances ?? [];
+      readers.update(runningByService.get(name) ?? [], new Set(listed.map((instance) => instance.name)), countsStops);
+    }
   }
 
   /** @param {Instance} instance */

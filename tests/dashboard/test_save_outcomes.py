@@ -23,10 +23,13 @@ Records = list[dict[str, str]]
 CURRENT: dict[str, Any] = {}
 OLD = {"checked_revision": SAVED_AT - 1}
 SILENT = {"expires_in_s": 29}
+OVERDUE = {"expires_in_s": 44}
 STOPPED = {"state": InstanceState.STOPPED}
 STARTING = {"state": InstanceState.STARTING}
 ON_TRIAL = {"state": InstanceState.ON_TRIAL}
 WAITING = {"state": InstanceState.WAITING}
+RUN = {"newest_id": "5f3a"}
+"""Only ``cloudctl run`` fills this field."""
 DOWN = {"state": InstanceState.DOWN, "reason": "status 1", "has_ended": True}
 REFUSED = {"state": InstanceState.REFUSED, "has_failed": True, "reason": "'shop/pool' is wrong"}
 BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
@@ -199,8 +202,19 @@ OUTCOMES = {
     "a deploy that starts first, and kills": Outcome(
         ONE, {1: shop(a=CURRENT, b=CURRENT), 40: shop(a=SILENT, b=CURRENT)}, [up_to_date(1)]
     ),
+    "a deploy that has killed before the save": Outcome(
+        shop(a=OLD | OVERDUE, b=OLD),
+        {1: shop(a=OLD | OVERDUE, b=CURRENT), 15: shop(a=OLD | SILENT, b=CURRENT), 45: shop(b=CURRENT)},
+        [up_to_date(1)],
+    ),
     "a deploy that ends late": Outcome(ONE, {110: [], 121: [], 200: shop(b=CURRENT)}, [up_to_date(1)]),
     "a crash loop": Outcome(ONE, {1: [], 5: shop(b=CURRENT), 9: shop(c=CURRENT)}, [ONLY_ONE_STOPPED]),
+    "a crash loop that leaves its records": Outcome(
+        ONE,
+        {9: shop(a=OLD, b=CURRENT), 31: shop(a=OLD | SILENT, b=OVERDUE, c=CURRENT)},
+        [ONLY_ONE_STOPPED],
+    ),
+    "one late write is no stop": Outcome(ONE, {1: shop(a=CURRENT), 17: shop(a=OVERDUE)}, [up_to_date(1)]),
     "a slow crash loop": Outcome(ONE, {1: [], 121: [], 130: shop(b=CURRENT), 140: []}, [ONLY_ONE_STOPPED]),
     "a service that starts later, and crashes": Outcome([], {1: shop(a=CURRENT), 5: []}, [ONLY_ONE_STOPPED]),
     "a stop stays": Outcome(ONE, {1: [], 121: [], 999: []}, [ONLY_ONE_STOPPED]),
@@ -209,6 +223,21 @@ OUTCOMES = {
     "a replacement stops after two minutes": Outcome(ONE, {121: shop(b=CURRENT), 125: []}, []),
     "a late stop without a response": Outcome(
         ONE, {121: shop(a=WAITING), 125: []}, ["none: Waiting for shop, which no longer runs…"]
+    ),
+    # With --rolling, an instance deletes its record when it runs with the newest settings
+    "rolling, passed": Outcome(
+        [], {1: shop(a=RUN | ON_TRIAL, b=RUN | WAITING), 11: shop(b=RUN | ON_TRIAL), 21: []}, []
+    ),
+    "rolling, passed after a failure": Outcome([], {1: shop(a=RUN | FAILED), 99: []}, []),
+    "rolling, stopped": Outcome([], {1: shop(a=RUN | ON_TRIAL), 5: shop(a=RUN | STOPPED), 65: []}, [ONLY_ONE_STOPPED]),
+    "rolling, killed": Outcome(
+        [], {1: shop(a=RUN | ON_TRIAL), 31: shop(a=RUN | ON_TRIAL | SILENT), 61: []}, [ONLY_ONE_STOPPED]
+    ),
+    "rolling, down": Outcome(
+        [], {1: shop(a=RUN | DOWN), 99: []}, [ONLY_ONE_STOPPED, "bad: shop reports “down” (1 of 1). status 1"]
+    ),
+    "an instance that was listed as current is not rolling": Outcome(
+        shop(a=RUN | OLD), {1: shop(a=RUN | ON_TRIAL), 99: []}, [ONLY_ONE_STOPPED]
     ),
     # A failure, and then a stop
     "refused, and stopped much later": Outcome(ONE, {999: shop(a=BLAMES_POOL), 1003: []}, [ONLY_ONE_STOPPED, REFUSES]),
