@@ -17,6 +17,11 @@ def test_members_are_sorted_and_unique() -> None:
     assert some.without("b").without("z") == voters("ac").with_member(learner("d"))
 
 
+def test_a_change_of_members_keeps_the_format() -> None:
+    some = Configuration(voters("ab").members, format=3)
+    assert some.with_member(learner("c")).format == some.without("b").format == 3
+
+
 def test_only_voters_vote() -> None:
     """Thesis, section 4.2.1."""
     some = voters("ab").with_member(learner("c"))

@@ -291,6 +291,15 @@ def test_a_follower_counts_as_loading_a_snapshot_until_it_has_all_committed_entr
         assert server.raft.progress["b"].snapshot_index == snapshot_index
 
 
+def test_a_new_link_after_the_snapshot_does_not_end_the_loading() -> None:
+    """Otherwise, the node could drop the entries that the follower needs next, and must send another snapshot."""
+    server = sending_snapshot(through_index=3)
+    server.propose()
+    server.acknowledge("b", 5)
+    server.raft.link_up("b")
+    assert server.raft.progress["b"].snapshot_index == 5
+
+
 # Announcing commits
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.raft.messages import AppendEntries, Heartbeat, HeartbeatReply
+from minicloud.raft.messages import AppendEntries, Heartbeat, HeartbeatReply, VoteRequest
 from minicloud.raft.role import Role
-from tests.unit.raft.lone import TERM, chunk, entries, follower, in_role, leader
+from tests.unit.raft.lone import TERM, Lone, chunk, entries, follower, in_role, leader
 from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS
 
 ANNOUNCEMENT_TICKS = 4 * LONG_ELECTION_TICKS
@@ -28,6 +28,14 @@ def test_a_server_knows_whether_it_has_had_a_leader_and_how_long_ago() -> None:
         assert (server.raft.has_heard_leader, server.raft.leader_elapsed) == (True, 0)
         server.tick(3)
         assert server.raft.leader_elapsed == elapsed
+
+
+def test_a_granted_vote_is_no_contact_with_a_leader() -> None:
+    """The candidate may lose, so the server's data is as old as before."""
+    server = Lone()
+    server.tick(3)
+    assert server.reply("b", VoteRequest(TERM + 1, 1, 1)).granted
+    assert (server.raft.has_heard_leader, server.raft.leader_elapsed) == (False, 3)
 
 
 def test_a_new_leader_has_caught_up_when_it_has_applied_its_no_op() -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from minicloud.raft.configuration import Member, Suffrage
 from minicloud.raft.messages import AppendEntries, AppendReply, InstallSnapshot
 from tests.unit.raft.lone import ABC, leader
-from tests.unit.raft.network import ELECTION_TICKS, RaftNetwork, learner, led
+from tests.unit.raft.network import ELECTION_TICKS, RaftNetwork, learner, led, member
 
 
 def with_learner() -> RaftNetwork:
@@ -110,3 +111,15 @@ def test_a_round_ends_only_when_the_learner_has_even_the_uncommitted_entries_fro
     server.acknowledge("d", 2)
     server.acknowledge("d", 3)
     assert server.raft.caught_up_learner() is None
+
+
+def test_a_learner_is_promoted_by_default() -> None:
+    newcomer = Member("d", "d:1", "d:2", Suffrage.LEARNER)
+    assert leader(configuration=ABC.with_member(newcomer)).raft.caught_up_learner() == newcomer
+
+
+@pytest.mark.parametrize("other", [learner("d"), member("d", Suffrage.LEARNER, auto_promote=False)])
+def test_a_silent_or_permanent_learner_does_not_hold_up_another_one(other: Member) -> None:
+    server = leader(configuration=ABC.with_member(other).with_member(learner("e")))
+    server.tick(ELECTION_TICKS, hearing="be" if other.auto_promote else "bde")
+    assert server.raft.caught_up_learner() == learner("e")

@@ -40,6 +40,12 @@ def test_only_a_majority_of_voters_that_echo_the_round_confirms_a_read() -> None
     assert server.effects("read_states") == [ReadState(7, 2)]
 
 
+def test_the_only_voter_confirms_a_read_without_its_learner() -> None:
+    server = leader(configuration=voters("a").with_member(learner("l")))
+    assert read(server) == []
+    assert server.effects("read_states") == [ReadState(7, 2)]
+
+
 def test_a_late_echo_of_an_earlier_round_confirms_no_later_read() -> None:
     """Another leader may have been elected between the two rounds."""
     server = leader(configuration=voters("abcde"))

@@ -39,6 +39,13 @@ def test_the_target_of_a_transfer_is_told_once_and_only_when_it_has_acknowledged
         server.propose()
 
 
+def test_the_successor_is_chosen_by_what_it_has_acknowledged_and_not_by_what_was_sent() -> None:
+    server = leader()
+    server.propose()
+    server.acknowledge("c")
+    assert server.raft.transfer_leadership(None) == "c"
+
+
 def test_a_transfer_waits_for_entries_that_the_leader_has_not_saved_yet() -> None:
     """The target could not win the leader's vote without them."""
     server = leader()

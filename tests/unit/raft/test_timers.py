@@ -14,6 +14,7 @@ from minicloud.raft.messages import (
     Message,
     PreVoteReply,
     PreVoteRequest,
+    ReadIndexReply,
     VoteReply,
     VoteRequest,
 )
@@ -86,6 +87,21 @@ def test_of_all_replies_to_candidates_only_a_granted_vote_restarts_the_timer(mes
     assert after(Lone(), arrives(message)).ticks_until_pre_vote() == ticks
 
 
+def test_a_rejected_read_does_not_delay_the_election() -> None:
+    """A leader that has stepped down rejects each read. Steady reads would otherwise prevent all elections."""
+    server = follower()
+    server.raft.read_index(7)
+    after(server, arrives(ReadIndexReply(TERM, 7, read_index=0), "b"))
+    assert server.effects("reads_aborted") == [7]
+    assert server.ticks_until_pre_vote() == ELECTION_TICKS - EARLIER_TICKS
+
+
+def test_the_only_voter_leads_at_its_first_tick_even_if_it_has_a_learner() -> None:
+    server = Lone(configuration=voters("a").with_member(learner("l")))
+    server.tick()
+    assert server.raft.role is Role.LEADER
+
+
 def test_an_election_gets_a_whole_timeout_however_long_its_pre_vote_took() -> None:
     server = after(in_role(Role.PRE_CANDIDATE), arrives(PreVoteReply(TERM + 1, True)))
     assert server.ticks_until_pre_vote() == ELECTION_TICKS
@@ -123,6 +139,12 @@ def test_a_follower_refuses_candidates_for_the_shortest_timeout_after_each_messa
 def test_other_events_neither_prolong_nor_end_that_loyalty() -> None:
     for event in [*NO_NEWS_FOR_OTHERS, arrives(VoteRequest(TERM + 1, 9, TERM))]:
         assert ticks_of_loyalty(after(follower(draw=max), event)) == ELECTION_TICKS - EARLIER_TICKS, event
+
+
+def test_a_pause_of_the_follower_itself_does_not_end_that_loyalty() -> None:
+    server = follower(draw=max)
+    server.raft.tick(missed=10 * LONG_ELECTION_TICKS)
+    assert ticks_of_loyalty(server) == ELECTION_TICKS - 1
 
 
 def test_an_ignored_candidate_does_not_delay_the_election() -> None:

@@ -71,6 +71,14 @@ def test_granting_a_pre_vote_neither_clears_nor_uses_up_the_vote(voted_for: str)
     assert may_still_vote(server) == (not voted_for)
 
 
+@pytest.mark.parametrize("request_kind", [PreVoteRequest, VoteRequest])
+@pytest.mark.parametrize("candidate", ["l", "z"])
+def test_a_candidate_need_not_be_a_voter_in_the_servers_configuration(request_kind: type, candidate: str) -> None:
+    """Thesis, section 4.1: the server may have missed the change that made the candidate a voter."""
+    server = Lone(configuration=ABC.with_member(learner("l")))
+    assert server.reply(candidate, request_kind(TERM + 1, 9, TERM)).granted
+
+
 def test_a_refused_vote_is_not_used_up() -> None:
     server = Lone(1)
     assert server.reply("b", VoteRequest(TERM, 1, 1)) == VoteReply(TERM, False)
