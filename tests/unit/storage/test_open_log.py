@@ -34,12 +34,38 @@ def append(log: Log, new) -> None:
     log.sync()
 
 
+def held(log: Log) -> list[tuple[int, int]]:
+    """Return the index and the term of each entry."""
+    return [(index, term) for index in range(9) for term in range(9) if log.holds(index, term)]
+
+
 def test_each_entry_of_a_record_keeps_its_own_term(disk):
     """The terms decide whether a received snapshot replaces the log."""
     log = open_log(disk)
     append(log, [entry(1, term=1), entry(2, term=2), entry(3, term=3)])
-    held = [(index, term) for index in range(5) for term in range(5) if log.holds(index, term)]
-    assert held == [(1, 1), (2, 2), (3, 3)]
+    assert held(log) == [(1, 1), (2, 2), (3, 3)]
+
+
+def test_a_record_replaces_the_entries_of_several_terms(disk):
+    log = open_log(disk)
+    append(log, [entry(index, term=index) for index in range(1, 6)])
+    append(log, [entry(index, term=6) for index in range(2, 5)])
+    assert held(log) == [(1, 1), (2, 6), (3, 6), (4, 6)]
+
+
+def test_a_log_that_a_snapshot_has_replaced_forgets_its_terms(disk):
+    log = open_log(disk)
+    append(log, [entry(index, term=index) for index in range(1, 6)])
+    log.restart(log.prepare_restart(next_index=3))
+    append(log, [entry(3, term=6)])
+    assert held(log) == [(3, 6)]
+
+
+@pytest.mark.parametrize(("snapshot_term", "continues"), [(1, False), (2, True), (3, False)])
+def test_a_log_continues_only_a_snapshot_whose_last_entry_has_the_same_term(disk, snapshot_term, continues):
+    """Paper, figure 8: an entry that is never committed may have a later term than the one that is."""
+    append(open_log(disk), [entry(index, term=2) for index in range(1, 4)])
+    assert read_log(disk, None).continues(meta(2, snapshot_term)) == continues
 
 
 @pytest.mark.parametrize("restarts", [False, True])
