@@ -22,14 +22,17 @@ from minicloud.client_config.connection import ChosenCluster
 from minicloud.common.text import printable
 
 ORIGIN_VARIABLE = "CLOUDCTL_FENCE_ORIGIN"
-"""The environment variable that says where a fence comes from. Its value is a JSON object with the
-``fence``, and with the ``servers`` and the ``cluster_id`` of the cluster that has the lock.
+"""The environment variable that says where a fence comes from.
+
+Its value is a JSON object with the ``fence``, and with the ``servers`` and the ``cluster_id`` of
+the cluster that has the lock.
 """
 
 
 def fence_variables(fence: str, connection: ChosenCluster, cluster_id: str) -> dict[str, str]:
-    """Return the environment variables that pass the fence to a job. ``cluster_id`` is empty if it
-    is unknown.
+    """Return the environment variables that pass the fence to a job.
+
+    ``cluster_id`` is empty if it is unknown.
     """
     origin = {"fence": fence, "servers": ",".join(connection.servers), "cluster_id": cluster_id}
     return {FENCE_VARIABLE: fence, ORIGIN_VARIABLE: json.dumps(origin)}

@@ -36,8 +36,9 @@ def note(number: int, _frame: object = None) -> None:
 
 
 def note_for_own_group() -> None:
-    """Record a Ctrl+C that reached only our child program, because the child's process group was in
-    the terminal's foreground.
+    """Record a Ctrl+C that reached only our child program.
+
+    That happens if the child's process group is in the terminal's foreground.
 
     ``die`` then signals our whole process group, so that the calling script gets the SIGINT, too.
     """

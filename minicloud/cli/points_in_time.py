@@ -37,8 +37,9 @@ _EXPECTED = "expected a revision (42), an age (10m, 1w), or a time (09:30, '2026
 
 
 class TypedPointInTime(NamedTuple):
-    """A *moment* is a point in the history: a revision, an age or a time. This class holds one that
-    the user has typed.
+    """A *moment* is a point in the history: a revision, an age or a time.
+
+    This class holds one that the user has typed.
     """
 
     text: str

@@ -9,8 +9,9 @@ from typing import TypeAlias
 from minicloud.client.guards.forks import start_thread
 
 Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], None]
-"""A function that starts the lookup of a host name. It later calls its second argument with the
-addresses, or with the error.
+"""A function that starts the lookup of a host name.
+
+It later calls its second argument with the addresses, or with the error.
 """
 
 

@@ -31,13 +31,15 @@ class Runtime:
     now: Callable[[], float] = monotonic
     """Returns a monotonic time in seconds."""
     random: Random = field(factory=SystemRandom)
-    """The source of random ids and of backoff jitter. The default has no state, so forked or cloned
-    processes get different numbers.
+    """The source of random ids and of backoff jitter.
+
+    The default has no state, so forked or cloned processes get different numbers.
     """
     resolver: Resolver = resolve_in_thread
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
-    """The pool of unused Idempotency-Key sequences; see the module ``idempotency_keys``. All
-    clients of this runtime share it, so that a short-lived client does not have to start a new
+    """The pool of unused Idempotency-Key sequences; see the module ``idempotency_keys``.
+
+    All clients of this runtime share it, so that a short-lived client does not have to start a new
     sequence.
     """
     lock_registry: LockRegistry = field(factory=LockRegistry, init=False)

@@ -33,8 +33,9 @@ class ClientFolder:
     token: str = field(repr=False)
     """The token. Empty if the folder has no file ``token``."""
     ca_file: str | None
-    """The path of ``ca.pem``. None if the folder has no such file; the system's CAs are then
-    trusted.
+    """The path of ``ca.pem``.
+
+    None if the folder has no such file; the system's CAs are then trusted.
     """
 
 
@@ -46,12 +47,14 @@ class CredentialFile:
     """A file that holds a token or a CA. A client may reread it to pick up a new value."""
 
     path: str
-    """The absolute path. Symbolic links are not resolved, because a mounted secret is updated by
-    changing a link.
+    """The absolute path.
+
+    Symbolic links are not resolved, because a mounted secret is updated by changing a link.
     """
     folder_servers: str = ""
-    """The servers that the client folder listed when it was first read. Empty if this file is not
-    in a client folder.
+    """The servers that the client folder listed when it was first read.
+
+    Empty if this file is not in a client folder.
     """
 
 

@@ -71,12 +71,15 @@ class ChosenCluster:
     """The address of each server. The addresses have not been validated yet."""
     token: str = field(default="", repr=False)
     folder: ClientFolder = NO_FOLDER
-    """The client folder, or NO_FOLDER. If the folder's servers or token were chosen, they have
-    already been copied into ``servers`` and ``token``.
+    """The client folder, or NO_FOLDER.
+
+    If the folder's servers or token were chosen, they have already been copied into ``servers`` and
+    ``token``.
     """
     servers_source: str = ""
-    """The option, variable or folder from which the servers come, for messages. Empty if the
-    default server is used.
+    """The option, variable or folder from which the servers come, for messages.
+
+    Empty if the default server is used.
     """
     token_source: str = ""
     token_file: CredentialFile | None = None
@@ -84,13 +87,15 @@ class ChosenCluster:
     """Whether the servers came from the folder, directly or through a parent cloudctl."""
     known_credentials: frozenset[str] = frozenset()
     """The checksums of the tokens and CA certificates that are known to belong to the servers.
+
     Empty if the servers have just been read from the folder, together with its token and CA.
     """
 
     @property
     def ca_file(self) -> str | None:
-        """The file with the CAs to trust. None if the system's CAs apply, or if no server uses
-        HTTPS.
+        """The file with the CAs to trust.
+
+        None if the system's CAs apply, or if no server uses HTTPS.
         """
         return self.folder.ca_file if any(map(is_https, self.servers)) else None
 

@@ -57,9 +57,7 @@ class InheritedConnection:
         self._fields["folder_as_named"] = path
 
     def has_folder(self, path: str) -> bool:
-        """Return whether this is cloudctl's client folder, even if it is a link that
-        has changed.
-        """
+        """Return whether this is cloudctl's client folder, even if it is a link that changed."""
         return path == self._fields.get("folder_as_named") or _real_path(path) == self._fields.get("folder")
 
     def add_https_token(self, token: str) -> None:

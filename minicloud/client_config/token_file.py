@@ -7,8 +7,9 @@ from minicloud.parsing.secret_lines import first_of, secrets_in
 from minicloud.parsing.text import BadInput, to_utf8
 
 _MAX_FILE_BYTES = 1024 * 1024
-"""The maximum number of bytes to read. The limit is generous, because the file may be a ``.env``
-file that also sets other variables.
+"""The maximum number of bytes to read.
+
+The limit is generous, because the file may be a ``.env`` file that also sets other variables.
 """
 
 

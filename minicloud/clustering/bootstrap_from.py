@@ -48,13 +48,15 @@ class BootstrapBackup:
     _meta: SnapshotMeta | None = field(default=None, init=False)
     _total_bytes: int = field(default=0, init=False)
     _now_s: float = field(factory=time.time, init=False)
-    """The current time. It is read only once, so that ``check`` and ``write`` calculate the same
-    first revision.
+    """The current time.
+
+    It is read only once, so that ``check`` and ``write`` calculate the same first revision.
     """
 
     async def check(self, reactor: IReactorTime) -> None:
-        """Read the whole backup, and calculate the size of its snapshot. Raises StartError if the
-        backup cannot be used.
+        """Read the whole backup, and calculate the size of its snapshot.
+
+        Raises StartError if the backup cannot be used.
         """
         await in_slices(reactor, self._measure())
 

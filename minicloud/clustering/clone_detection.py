@@ -54,19 +54,22 @@ class Exclusion(Struct):
     """The message for the operator."""
     cluster_id: str
     position: tuple[int, int]
-    """The folder's term and last log index when it was excluded. If the folder now has a later term
-    or index, the node has since run minicloud 0.2, which ignores this record, and has caught up
-    with the cluster. The exclusion then no longer applies.
+    """The folder's term and last log index when it was excluded.
+
+    If the folder now has a later term or index, the node has since run minicloud 0.2, which ignores
+    this record, and has caught up with the cluster. The exclusion then no longer applies.
     """
     is_duplicate: bool = field(default=False, name="is_twin")
-    """Whether the process is a duplicate. On disk, the field keeps the name that earlier releases
-    used.
+    """Whether the process is a duplicate.
+
+    On disk, the field keeps the name that earlier releases used.
     """
 
 
 class NodeCloneDetector:
-    """Detects copied data folders and duplicate processes during handshakes (implements
-    CloneDetector).
+    """Detects copied data folders and duplicate processes during handshakes.
+
+    It implements CloneDetector.
 
     ``process_id`` must be different at each start of a node.
     """

@@ -66,8 +66,9 @@ class Action(enum.Enum):
     """The next step of a node."""
 
     TAKE_PART = "take part"
-    """Start with the data folder as it is. If it is empty, join the first cluster that accepts this
-    node.
+    """Start with the data folder as it is.
+
+    If it is empty, join the first cluster that accepts this node.
     """
     CREATE = "create"
     """Create a new cluster with this node as its only member."""
@@ -76,8 +77,10 @@ class Action(enum.Enum):
     YIELD = "yield"
     """Let another node create the cluster, and ask the members again."""
     EXPECT = "expect"
-    """Ask the members again, until ``bootstrap_expect`` empty nodes have found each other and one
-    of them has created the cluster. Meanwhile, an existing cluster may add this node.
+    """Ask the members again, until the expected nodes have created the cluster.
+
+    That happens when ``bootstrap_expect`` empty nodes have found each other, and one of them
+    creates it. Meanwhile, an existing cluster may add this node.
     """
     LEAVE = "leave"
     """Leave our cluster, which has never stored a key, and join the foreign cluster."""
@@ -109,9 +112,11 @@ class OwnState:
     cluster_id: str = ""
     """The id of this node's cluster. It is empty if the data folder is empty."""
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log. Our own id is left out if that configuration
-    lists us with an old instance id, which can happen after this node has lost its disk and
-    rejoined."""
+    """Node ids in the newest configuration in our log.
+
+    Our own id is left out if that configuration lists us with an old instance id, which can happen
+    after this node has lost its disk and rejoined.
+    """
     has_stored: bool = False
     """Whether a key may ever have been written."""
     bootstrap_expect: int = 0
@@ -120,9 +125,7 @@ class OwnState:
     dismissed: frozenset[str] = frozenset()
     """Ids of the foreign clusters that an operator has told us to ignore."""
     is_searching: bool = False
-    """Whether this node founded its cluster, and has not yet seen every node of join_url join
-    it.
-    """
+    """Whether this node founded its cluster, and has not yet seen every node of join_url join."""
     overdue: frozenset[str] = frozenset()
     """Ids of the foreign clusters that have had enough time to find ours and to give way."""
 
@@ -136,9 +139,7 @@ class MemberReport:
     error: str = ""
     """Why the response is missing or invalid; empty if it is valid."""
     is_absent: bool = False
-    """Whether no server runs at the URL: the connection was refused, or the host name
-    is unknown.
-    """
+    """Whether no server runs at the URL: the connection was refused, or the host is unknown."""
     node_id: str = ""
     cluster_id: str = ""
     """The id of the responding node's cluster. It is empty if that node is not in a cluster."""

@@ -8,19 +8,23 @@ from minicloud.clustering.cluster_choice import Action, Decision, MemberReport, 
 from minicloud.clustering.joining import MAX_SETTLING_DELAY_S, JoinContext
 
 FRESH_S = 0.1
-"""Maximum age of the members' responses when we create a cluster. If they are older, we ask again:
-our process may have been paused, and another node may have created a cluster in the meantime.
+"""Maximum age of the members' responses when we create a cluster.
+
+If they are older, we ask again: our process may have been paused, and another node may have created
+a cluster in the meantime.
 """
 
 MAX_STALE_ROUNDS = 3
-"""How many times we ask again because of FRESH_S. After that, we assume a slow network or DNS, and
-create the cluster anyway.
+"""How many times we ask again because of FRESH_S.
+
+After that, we assume a slow network or DNS, and create the cluster anyway.
 """
 
 MAX_EXPECTING_DELAY_S = 0.25
-"""Longest pause between two requests for the members' status when the node has
-``bootstrap_expect``. It is short, because asking is the only way for a node to notice that the last
-expected node has started.
+"""Longest pause between two requests for the members' status, with ``bootstrap_expect``.
+
+It is short, because asking is the only way for a node to notice that the last expected node has
+started.
 """
 
 

@@ -26,27 +26,35 @@ from minicloud.wire.handshake import MAX_FOREIGN_CLUSTERS, ClusterDecisions
 RECORD = "rivals"
 
 BRANCH_PREFIX = "branch-"
-"""Begins the made-up id of a *branch*: a foreign cluster that has our own cluster id. See
-:mod:`minicloud.clustering.only_voter`."""
+"""Begins the made-up id of a *branch*: a foreign cluster that has our own cluster id.
+
+See :mod:`minicloud.clustering.only_voter`.
+"""
 
 
 class ForeignClustersRecord(Struct, frozen=True):
     """The content of ``rivals.record``."""
 
     cluster_id: str = ""
-    """The cluster that the next three fields are about. They do not apply if this node is now in a
-    different cluster, for example after ``cloudctl recover``."""
+    """The cluster that the next three fields are about.
+
+    They do not apply if this node is now in a different cluster, for example after
+    ``cloudctl recover``.
+    """
     suspended_for: dict[str, str] = {}
     """The foreign clusters that this cluster has given way to. Maps each id to the reason."""
     dismissed: tuple[str, ...] = ()
     """Ids of the foreign clusters that an operator has told this cluster to ignore."""
     is_searching: bool = False
     """Whether this node created the cluster, and has not yet seen every node of join_url join it.
+
     Until then, the node keeps asking those nodes, in case one is in a foreign cluster.
     """
     left: str = ""
-    """Id of the cluster that this node left most recently. The node has forgotten the votes that it
-    cast there, so it must not return."""
+    """Id of the cluster that this node left most recently.
+
+    The node has forgotten the votes that it cast there, so it must not return.
+    """
 
 
 class ForeignClusters:
@@ -131,8 +139,7 @@ class ForeignClusters:
         )
 
     def begin_search(self, cluster_id: str) -> None:
-        """Record that this node is about to create a cluster, and must then look for foreign
-        clusters.
+        """Record that this node is about to create a cluster, and must then look for foreign ones.
 
         The search is needed because a node in join_url that is unreachable now may later turn out
         to be in another cluster.
@@ -145,9 +152,7 @@ class ForeignClusters:
         self.save()
 
     def record_own_cluster_left(self) -> None:
-        """Record that this node is leaving a cluster that has other members, and must not
-        return.
-        """
+        """Record that this node is leaving a cluster with other members, and must not return."""
         self._save(replace(self.known, left=self._storage.identity.cluster_id))
 
     def carry_over(self) -> None:

@@ -14,14 +14,16 @@ from attrs import frozen
 from minicloud.clustering.cluster_choice import MemberReport, OwnState, foreign_clusters_in, warning_message
 
 PATIENCE_S = 10.0
-"""How long a foreign cluster may take to find our cluster and give way. This is enough for several
-attempts: a node that has just created a cluster asks the nodes in its join_url at least every three
-seconds.
+"""How long a foreign cluster may take to find our cluster and give way.
+
+This is enough for several attempts: a node that has just created a cluster asks the nodes in its
+join_url at least every three seconds.
 """
 
 FORGET_S = 10.0
-"""How long we keep warning about a foreign cluster after we last met it. As long as a foreign
-cluster runs, it connects to us every two seconds.
+"""How long we keep warning about a foreign cluster after we last met it.
+
+As long as a foreign cluster runs, it connects to us every two seconds.
 """
 
 
@@ -31,8 +33,9 @@ class _Contact:
 
     report: MemberReport
     first_s: float
-    """When we first met the cluster. While the cluster is suspended, each contact resets this
-    time.
+    """When we first met the cluster.
+
+    While the cluster is suspended, each contact resets this time.
     """
     last_s: float
     """When we last met the cluster."""
@@ -68,8 +71,10 @@ class ForeignContacts:
         self.forget_stale_and_dismissed(own)
 
     def forget_stale_and_dismissed(self, own: OwnState) -> None:
-        """Forget the clusters that we have not met for FORGET_S, and those that an operator has
-        told us to ignore.
+        """Forget the clusters that are stale or dismissed.
+
+        A cluster is stale if we have not met it for FORGET_S, and dismissed if an operator has told
+        us to ignore it.
         """
         now_s = self._now()
         self._contacts = {

@@ -30,30 +30,35 @@ from minicloud.storage.identity import Identity
 from minicloud.storage.storage import Storage
 
 FIRST_DELAY_S = 0.2
-"""First pause before we ask the members again. It is short, so that nodes find each other quickly
-at startup.
+"""First pause before we ask the members again.
+
+It is short, so that nodes find each other quickly at startup.
 """
 
 MAX_DELAY_S = 10.0
-"""Longest pause between attempts to join. It is long, so that members do not get
-needless requests.
+"""Longest pause between attempts to join.
+
+It is long, so that members do not get needless requests.
 """
 
 MAX_SETTLING_DELAY_S = 2.0
-"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the
-node may reject requests meanwhile.
+"""Longest pause while it is unclear which cluster this node belongs to.
+
+It is short, because the node may reject requests meanwhile.
 """
 
 DELAY_FACTOR = 2.0
 
 JITTER = 0.5
-"""Each pause is shortened at random by up to this share, so that nodes that start together do not
-keep asking at the same time.
+"""Each pause is shortened at random by up to this share.
+
+This way, nodes that start together do not keep asking at the same time.
 """
 
 JOINED_CHECK_S = 1.0
-"""How long to wait after an accepted join request. If this node is still not a member, it asks
-again.
+"""How long to wait after an accepted join request.
+
+If this node is still not a member, it asks again.
 """
 
 _RECORD = "joining"
@@ -95,8 +100,10 @@ class JoinStage(enum.Enum):
 
     JOINING = "joining"
     ADDED = "added"
-    """The cluster has added this node, although the node's log may not show that yet. A node that
-    has nobody to ask starts in this stage, because only an operator can add it."""
+    """The cluster has added this node, although the node's log may not show that yet.
+
+    A node that has nobody to ask starts in this stage, because only an operator can add it.
+    """
     MEMBER = "member"
     """The node has seen itself in a committed configuration."""
 
@@ -111,8 +118,10 @@ class JoinRecord(Struct, frozen=True):
     cluster_id: str
     stage: JoinStage
     first_addresses: tuple[str, str] | None
-    """The Raft and HTTP addresses with which the node first started; None once it has started with
-    different ones."""
+    """The Raft and HTTP addresses with which the node first started.
+
+    None once it has started with different ones.
+    """
 
 
 class Joining:
@@ -260,9 +269,7 @@ class Joining:
         return result.is_granted
 
     def _show_problems(self, result: JoinResult) -> None:
-        """Show in the status why the attempt has failed, for as long as this node has
-        no cluster.
-        """
+        """Show in the status why the attempt has failed, as long as this node has no cluster."""
         problem = "This node cannot join: a node in its join_url rejects its auth_token (401)."
         self._node.conditions.set(
             NodeCondition.WRONG_TOKEN,

@@ -125,9 +125,9 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT, Claim, ClusterDecisions
 
 LISTEN_S = RETRY_MAX_S + 0.5
-"""How long a founder without join_url waits for incoming peer connections before it serves
-requests. If the founder is really a member that has lost its disk, its old cluster dials it within
-this time.
+"""How long a founder without join_url waits for peers to connect before it serves requests.
+
+If the founder is really a member that has lost its disk, its old cluster dials it within this time.
 """
 
 _SUSPENSIONS = (NodeCondition.TWO_CLUSTERS, NodeCondition.WAITING, NodeCondition.MAYBE_COPY)
@@ -136,8 +136,9 @@ _log = Logger(namespace="minicloud.identity.participation")  # Users' log filter
 
 
 class ClusterLifecycle:
-    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and
-    IdentityHooks).
+    """Brings a node into its cluster, and keeps it in the right one.
+
+    It implements IdentityEvents and IdentityHooks.
 
     ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a
     StorageError if the disk fails.
@@ -180,8 +181,9 @@ class ClusterLifecycle:
         """The running tasks. The first table in the module's docstring lists them."""
         self._is_stopped = False
         self._may_found = True
-        """Whether this node may still found a cluster. It may not once it has left its cluster for
-        another one.
+        """Whether this node may still found a cluster.
+
+        It may not once it has left its cluster for another one.
         """
         self._is_loading_backup = False
         """Whether the backup of ``bootstrap_from`` is being written to the data folder."""
@@ -323,8 +325,9 @@ class ClusterLifecycle:
         return reports
 
     def _on_choice_pending(self, decision: Decision) -> None:
-        """Reject requests while the cluster is unclear. With ``bootstrap_expect``, also
-        start Raft.
+        """Reject requests while the cluster is unclear.
+
+        With ``bootstrap_expect``, also start Raft.
         """
         self._suspend(NodeCondition.WAITING, decision.reason)
         if decision.action is Action.EXPECT:
@@ -388,8 +391,9 @@ class ClusterLifecycle:
         return not status.cluster_id or (has_founded and status.last_log_index == 1)
 
     async def _load_backup_if_just_founded(self, backup: BootstrapBackup, reports: Sequence[MemberReport]) -> None:
-        """Load a backup into the newly founded cluster. After a crash, this is retried at the next
-        start.
+        """Load a backup into the newly founded cluster.
+
+        After a crash, this is retried at the next start.
         """
         has_just_founded = self._node.cluster_id == backup.cluster_id and self._is_new
         if not has_just_founded:
@@ -418,8 +422,9 @@ class ClusterLifecycle:
             self._links.listen(str(self._settings.raft_addr))
 
     def _ensure_taking_part(self) -> None:
-        """Accept peers, start consensus, and let the waiting requests go on. Calling this again
-        changes nothing.
+        """Accept peers, start consensus, and let the waiting requests go on.
+
+        Calling this again changes nothing.
         """
         self._accept_peers()
         if not self._node.is_running:
@@ -460,8 +465,9 @@ class ClusterLifecycle:
         self._begin_task("witness", self._witnesses.run)
 
     def _join_replace_or_remind(self) -> None:
-        """Begin the task that suits the data folder: ``join``, ``replace`` for a copy, or
-        ``remind`` for a duplicate.
+        """Begin the task that suits the data folder.
+
+        That is ``join``, ``replace`` for a copy, or ``remind`` for a duplicate.
         """
         if not self.clone_detector.is_excluded:
             self._begin_task("join", self._joining.run)
@@ -674,9 +680,7 @@ class ClusterLifecycle:
             self._links.abort_all()  # our learners may be voters of the other branch
 
     def _suspend_or_resume_as_stored(self) -> None:
-        """Suspend the node if a stored decision or a pause says so, and end any
-        other suspension.
-        """
+        """Suspend the node if a stored decision or a pause says so; end any other suspension."""
         findings = self.foreign_clusters.known.suspended_for
         if branch_id := min(self.foreign_clusters.branch_ids, default=""):
             problem = old_copy_message(branch_id, findings[branch_id], str(self._settings.data_dir))

@@ -24,13 +24,15 @@ from minicloud.web.middleware.access import JOIN_PROOFS
 from minicloud.wire.fields import is_id
 
 STATUS_TIMEOUT_S = 1.0
-"""Timeout of a request for a member's status. A member responds at once, and a restart must not
-wait long for members that are down.
+"""Timeout of a request for a member's status.
+
+A member responds at once, and a restart must not wait long for members that are down.
 """
 
 JOIN_TIMEOUT_S = DEFAULT_TIMEOUT_S + 5.0
-"""Timeout of a join request: the leader's timeout for the membership change, plus some time for
-forwarding the request.
+"""Timeout of a join request.
+
+It is the leader's timeout for the membership change, plus some time for forwarding the request.
 """
 
 MAX_DETAIL_CHARACTERS = 300
@@ -56,8 +58,10 @@ class JoinResult:
     is_token_refused: bool = False
     """Whether the attempt failed, and at least one member responded with 401."""
     obstacles: Mapping[str, str] = field(factory=dict)
-    """Why the attempt failed, by base URL. A server is left out if it is not running, or if its
-    failure is temporary."""
+    """Why the attempt failed, by base URL.
+
+    A server is left out if it is not running, or if its failure is temporary.
+    """
 
 
 @frozen
@@ -89,8 +93,9 @@ class MemberClient:
         self._http_addr = http_addr
         self._tokens = tokens
         self.member_proofs: Sequence[str] = ()
-        """For each cluster secret that this node has, a value that proves that the node knows the
-        secret. Join requests carry these values in the JOIN_PROOFS header.
+        """For each of this node's cluster secrets, a value that proves that the node knows it.
+
+        Join requests carry these values in the JOIN_PROOFS header.
         """
         self._obstacles: dict[str, str] = {}
         """The obstacle in the last response from each URL, see JoinResult."""
@@ -99,8 +104,9 @@ class MemberClient:
         """The last result that was logged for each URL."""
 
     async def ask(self, others: Iterable[str] = ()) -> list[MemberReport]:
-        """Ask all members in join_url which cluster they belong to. ``others`` are further base
-        URLs to ask.
+        """Ask all members in join_url which cluster they belong to.
+
+        ``others`` are further base URLs to ask.
         """
         bases = dict.fromkeys((*self._bases, *others))
         return list(
@@ -141,8 +147,9 @@ class MemberClient:
         )
 
     async def configurations(self, reports: Iterable[MemberReport]) -> list[ReportedConfiguration]:
-        """Ask the servers of these reports for their members. Leave out those that do
-        not respond.
+        """Ask the servers of these reports for their members.
+
+        Leave out those that do not respond.
         """
         asked = [Deferred.fromCoroutine(self._configuration_of(report)) for report in reports]
         return [each for each in await gatherResults(asked, consumeErrors=True) if each is not None]

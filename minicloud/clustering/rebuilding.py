@@ -22,16 +22,18 @@ from minicloud.storage.identity import Identity, is_recovered_from, read_identit
 from minicloud.storage.record_files import read_record, write_record
 
 REBUILD_TIMEOUT_S = 15.0
-"""How long a node with a damaged data folder tries to join. This leaves the other nodes time to
-start and elect a leader.
+"""How long a node with a damaged data folder tries to join.
+
+This leaves the other nodes time to start and elect a leader.
 """
 
 _log = Logger(namespace="minicloud.identity.rebuilding")  # Users' log filters know this name.
 
 
 async def rebuild(files: Files, damage: Damaged, context: JoinContext) -> None:
-    """Replace a damaged data folder with an empty one, after the cluster has added this node as a
-    new instance.
+    """Replace a damaged data folder with an empty one.
+
+    This happens after the cluster has added this node as a new instance.
 
     The damage may have erased this node's last vote, so the node could vote twice in a term. To
     prevent that, the node joins with a new instance id, which takes the place of the old one. The

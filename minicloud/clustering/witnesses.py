@@ -29,8 +29,10 @@ from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import PeerIdentity
 
 GRACE_S = 60.0
-"""How long a node must have had no leader before it believes a witness that has no quorum. Such a
-witness may be left over from a drill. So after a power cut, the known members come first."""
+"""How long a node must have had no leader before it believes a witness that has no quorum.
+
+Such a witness may be left over from a drill. So after a power cut, the known members come first.
+"""
 
 REDIAL_S = 10.0
 """Every peer that runs and can reach us dials within this time."""
@@ -67,9 +69,7 @@ class Witnesses:
         """The confirmed peers, each with the index of the witness's configuration."""
 
     def confirms(self, remote: RemotePeer) -> bool:
-        """Return whether a witness has listed the peer in a configuration after our
-        committed one.
-        """
+        """Return whether a witness listed the peer in a configuration after our committed one."""
         committed_index, _committed = self._node.raft.committed_configuration
         return self._guests.get((remote.node_id, remote.instance_id), 0) > committed_index
 

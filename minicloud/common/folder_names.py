@@ -17,8 +17,9 @@ class NamePair(NamedTuple):
         return self.first.endswith("/")
 
     def counterpart(self, key: str) -> str:
-        """Return a key's name on the other side. For ``a/`` and ``b/``, that of ``b/port`` is
-        ``a/port``.
+        """Return a key's name on the other side.
+
+        For ``a/`` and ``b/``, that of ``b/port`` is ``a/port``.
         """
         if key == self.first or (self.are_folders and key.startswith(self.first)):
             return self.second + key.removeprefix(self.first)
@@ -26,9 +27,7 @@ class NamePair(NamedTuple):
 
 
 def mixed_pair_problem(first: str, second: str) -> str | None:
-    """If only one of the names is a folder, return a message with the names that were probably
-    meant.
-    """
+    """If only one of the names is a folder, return a message with the names probably meant."""
     if first.endswith("/") == second.endswith("/"):
         return None
     if first.endswith("/"):
@@ -57,7 +56,8 @@ def overlap_problem(source: str, target: str) -> str | None:
 
 
 def name_in(folder: str, key: str) -> str:
-    """Return the name that a key would have in another folder: ``b/port`` for ``b/`` and
-    ``a/port``.
+    """Return the name that a key would have in another folder.
+
+    For ``b/`` and ``a/port``, that is ``b/port``.
     """
     return folder + key.rpartition("/")[2]

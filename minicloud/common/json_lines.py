@@ -10,8 +10,9 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 MAX_INT = 2**63 - 1
-"""The largest number allowed in a line. With this limit, any language can store the number in a
-signed 64-bit integer.
+"""The largest number allowed in a line.
+
+With this limit, any language can store the number in a signed 64-bit integer.
 """
 
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
@@ -22,8 +23,9 @@ Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
 
 
 class Line(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
-    """Base of the structs for messages, entries and snapshots. They never form reference cycles, so
-    ``gc=False`` is safe.
+    """Base of the structs for messages, entries and snapshots.
+
+    They never form reference cycles, so ``gc=False`` is safe.
     """
 
 

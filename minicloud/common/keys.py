@@ -11,8 +11,7 @@ _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 def key_problem(key: bytes) -> str | None:
-    """Return what is wrong with a key from an HTTP request (percent-decoded), or None if it is
-    valid.
+    """Return what is wrong with a percent-decoded key from an HTTP request, or None if it is valid.
 
     A key is 1 to MAX_KEY_BYTES bytes of UTF-8 without control characters (U+0000 to U+001F, U+007F
     to U+009F).
@@ -27,8 +26,7 @@ def key_problem(key: bytes) -> str | None:
 
 
 def prefix_problem(name: str, text: str) -> str | None:
-    """Return what is wrong with a key prefix, or with a start position in a listing; None if it is
-    valid.
+    """Return what is wrong with a key prefix or a listing's start position, or None if it is valid.
 
     The rules are the same as for keys, except that ``text`` may be empty. ``name`` is the label to
     use in the message.

@@ -7,15 +7,17 @@ from collections.abc import Sequence
 
 
 def percentile(ordered: Sequence[float], rank: float) -> float:
-    """Return a percentile of a sorted, non-empty sequence. ``rank`` is in (0, 1]: 0.99 gives the
-    99th percentile.
+    """Return a percentile of a sorted, non-empty sequence.
+
+    ``rank`` is in (0, 1]: 0.99 gives the 99th percentile.
     """
     return ordered[math.ceil(rank * len(ordered)) - 1]
 
 
 class Latencies:
-    """Keeps the request count, the longest latency, and an evenly spread sample of at most
-    ``limit`` latencies.
+    """Keeps the request count, the longest latency, and a sample of the latencies.
+
+    The sample is evenly spread, and has at most ``limit`` latencies.
 
     When the sample exceeds the limit, half of it is dropped, and the sampling rate is halved.
     """
@@ -37,8 +39,9 @@ class Latencies:
         self.longest_s = max((self.longest_s, *seconds))
 
     def percentiles_ms(self, *ranks: float) -> Sequence[float | None]:
-        """Return percentiles of the latency in milliseconds, or None for each rank if there were no
-        requests.
+        """Return percentiles of the latency in milliseconds.
+
+        If there were no requests, return None for each rank.
         """
         ordered = sorted(self._selected)
         if not ordered:

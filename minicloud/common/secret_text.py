@@ -1,5 +1,6 @@
-"""Text and bytes whose ``repr`` hides them. Sentry records the variables of a
-traceback's frames.
+"""Text and bytes whose ``repr`` hides them.
+
+Sentry records the variables of a traceback's frames.
 """
 
 from __future__ import annotations

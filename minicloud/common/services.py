@@ -6,8 +6,9 @@ SERVICES_PREFIX = "rollout/"
 """The keys of every service that runs with ``--service`` begin with this prefix."""
 
 MAX_LOCK_BYTES = 512
-"""The maximum length of the lock's name, which is half the maximum length of a key. The rest is
-needed for the keys under the lock, which also contain a host name.
+"""The maximum length of the lock's name, which is half the maximum length of a key.
+
+The rest is needed for the keys under the lock, which also contain a host name.
 """
 
 

@@ -37,8 +37,9 @@ class Cause:
 
     code: str
     node_ids: tuple[str, ...]
-    """Where to look. For ``network`` and ``unknown``, none of these nodes is known to be
-    at fault.
+    """Where to look.
+
+    For ``network`` and ``unknown``, none of these nodes is known to be at fault.
     """
     reason: str
     """A clause for people, such as "n0 handed over"."""

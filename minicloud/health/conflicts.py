@@ -27,8 +27,9 @@ _KNOWN_PROBLEMS = (
     "disk_full",
     "leader_unreachable",
 )
-"""The values of ``problem_code`` for which a specific check exists. ``_other_problems`` reports all
-remaining values.
+"""The values of ``problem_code`` for which a specific check exists.
+
+``_other_problems`` reports all remaining values.
 """
 
 _NO_TOKEN_TEXT = "There is no auth_token on {nodes}, so anybody may write there."
@@ -236,8 +237,9 @@ def _wrong_folders(cluster: ClusterHealth) -> Iterator[Verdict]:
 
 
 def _outsiders(nodes: Sequence[Observed]) -> Iterator[Verdict]:
-    """Yield findings about nodes that have not found their cluster yet, or cannot reach
-    its leader.
+    """Yield findings about nodes that are still outside their cluster.
+
+    Such a node has not found its cluster yet, or cannot reach the leader.
     """
     if waiting := with_problem(nodes, "waiting"):
         step = "Start the nodes that the message asks for. The cluster then forms by itself."

@@ -61,8 +61,10 @@ GUIDES = {
     "unknown": "docs/operations.md#when-a-member-sends-no-status",
     "healthy": "",
 }
-"""Maps the code of each finding to the section of the guides that explains it. The order matters:
-findings of the same level are sorted in this order, which puts a cause before its effects.
+"""Maps the code of each finding to the section of the guides that explains it.
+
+The order matters: findings of the same level are sorted in this order, which puts a cause before
+its effects.
 """
 
 
@@ -83,8 +85,9 @@ class Verdict:
     """How many failures the cluster survives, as a phrase. Only the quorum check sets this."""
     guide: str = ""
     down: tuple[str, ...] = ()
-    """The ids of the members that are down. Like ``also``, this is set only on the most urgent
-    finding.
+    """The ids of the members that are down.
+
+    Like ``also``, this is set only on the most urgent finding.
     """
     also: tuple[Verdict, ...] = ()
     """The other findings, the most urgent first."""

@@ -33,8 +33,9 @@ from attrs import evolve
 from minicloud.health.observed import Observed
 
 ELECTION_MS = 5000
-"""How long an election may take. If a node has had no leader for longer, something else
-is wrong.
+"""How long an election may take.
+
+If a node has had no leader for longer, something else is wrong.
 """
 
 _OUT_OF_CONSENSUS = ("data_lost", "copy", "displaced", "folder_unreachable", "disk_full")
@@ -58,8 +59,9 @@ class ClusterHealth:
                     self._up[node.node_id] = None
 
     def is_up(self, node_id: str) -> bool | None:
-        """Return whether a member takes part in the cluster. None if that is unknown, or if it is
-        not a member.
+        """Return whether a member takes part in the cluster.
+
+        None if that is unknown, or if it is not a member.
         """
         return self._up.get(node_id)
 
@@ -94,9 +96,7 @@ def has_just_started(node: Observed) -> bool:
 
 
 def _without_foreign_status(node: Observed) -> Observed:
-    """If a node with a different id has responded at this node's address, treat this node as
-    silent.
-    """
+    """Treat this node as silent if a node with a different id has responded at its address."""
     if node.status.node_id in ("", node.node_id):
         return node
     return evolve(node, status=None, responds=False)

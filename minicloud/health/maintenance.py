@@ -18,20 +18,24 @@ from minicloud.health.liveness import ClusterHealth
 from minicloud.health.observed import Observed, ReportedStatus, with_problem
 
 STORE_WARNING_PERCENT = 80
-"""A store counts as nearly full once it uses this percentage of ``max_store_bytes``. The alert
-MinicloudStoreNearlyFull uses the same number.
+"""A store counts as nearly full once it uses this percentage of ``max_store_bytes``.
+
+The alert MinicloudStoreNearlyFull uses the same number.
 """
 
 DISK_WARNING_PERCENT = 10
 DISK_ENOUGH_BYTES = 2 * 2**30
-"""A disk counts as nearly full if less than DISK_WARNING_PERCENT of it is free. On a large disk,
-that can still be plenty. So this rule does not apply if the free space is at least
-DISK_ENOUGH_BYTES, and also at least twice the size of the data folder.
+"""With this much free space, a disk need not count as nearly full.
+
+A disk counts as nearly full if less than DISK_WARNING_PERCENT of it is free. On a large disk, that
+can still be plenty. So this rule does not apply if the free space is at least DISK_ENOUGH_BYTES,
+and also at least twice the size of the data folder.
 """
 
 HISTORY_CUT_WARNING_S = 3600
-"""How long to keep warning after a node has dropped old versions of keys for lack of space. The
-Prometheus alert MinicloudHistoryCut uses the same time.
+"""How long to keep warning after a node has dropped old versions of keys for lack of space.
+
+The Prometheus alert MinicloudHistoryCut uses the same time.
 """
 
 SAME_FORMAT_RELEASES = (
@@ -50,8 +54,9 @@ SAME_FORMAT_RELEASES = (
     "0.18",
     "0.19",
 )
-"""The releases with our log format, between which a cluster can downgrade at any time. They are
-listed because a node's status has its version, but not its format.
+"""The releases with our log format, between which a cluster can downgrade at any time.
+
+They are listed because a node's status has its version, but not its format.
 """
 
 _DAY_S = 24 * 60 * 60

@@ -22,8 +22,9 @@ from minicloud.common.status import (
 )
 
 MAX_NUMBER = 2**63
-"""Numbers of this size or larger are ignored. They cannot be real measurements, and may not even
-fit into a float.
+"""Numbers of this size or larger are ignored.
+
+They cannot be real measurements, and may not even fit into a float.
 """
 
 _UNKNOWN_PACE = PaceDocument(queue_ms=0, busy_percent=0, commit_ms=0)
@@ -31,8 +32,9 @@ _UNKNOWN_PACE = PaceDocument(queue_ms=0, busy_percent=0, commit_ms=0)
 
 @frozen(kw_only=True)
 class ReportedStatus:
-    """The fields of :class:`minicloud.common.status.RaftStatusDocument` that the health checks
-    need.
+    """The fields of a node's status that the health checks need.
+
+    The whole status is :class:`minicloud.common.status.RaftStatusDocument`.
 
     A field that has its default value is unknown. ``RaftStatusDocument`` cannot be used instead,
     because its defaults look like facts: there, an empty ``cluster_id`` means "in no cluster".
@@ -57,8 +59,10 @@ class ReportedStatus:
     other_clusters: dict[str, str] = field(factory=dict)
     refused_ids: list[str] = field(factory=list)
     failed_links: dict[str, str] | None = None
-    """The cause of each failed handshake, by the id of the other member. None if the node runs an
-    old version, which reports nothing about links, secrets, disk space or certificates.
+    """The cause of each failed handshake, by the id of the other member.
+
+    None if the node runs an old version, which reports nothing about links, secrets, disk space or
+    certificates.
     """
     unlinked_ids: list[str] = field(factory=list)
     other_token_ids: list[str] = field(factory=list)
@@ -154,15 +158,17 @@ class Observed:
     responds: bool | None
     """Whether the node responds over HTTP."""
     healthy: bool | None = None
-    """Whether the leader's ``/cluster/members`` lists the node as healthy. If the leader's list is
-    not available, this comes from a follower's list.
+    """Whether the leader's ``/cluster/members`` lists the node as healthy.
+
+    If the leader's list is not available, this comes from a follower's list.
     """
     lag_entries: int | None = None
     cluster_id: str = ""
     """The node's cluster id, if it is known from a source other than ``status``."""
     certificate_refusal: str = ""
-    """Why the observer refused the node's HTTPS certificate, and therefore has no status. Empty if
-    the certificate was not refused.
+    """Why the observer refused the node's HTTPS certificate, and therefore has no status.
+
+    Empty if the certificate was not refused.
     """
     led_members: tuple[str, ...] = ()
     """The node's members, if it leads while another node leads with different members."""

@@ -16,16 +16,18 @@ from minicloud.health.liveness import ClusterHealth, had_leader_lately, has_just
 from minicloud.health.observed import Observed, with_problem
 
 LAG_WARNING_ENTRIES = 5000
-"""A node counts as lagging if it is more than this many log entries behind. The Prometheus alert
-MinicloudReplicaLagging uses the same number.
+"""A node counts as lagging if it is more than this many log entries behind.
+
+The Prometheus alert MinicloudReplicaLagging uses the same number.
 """
 
 _ADD_A_THIRD_VOTER = "Add a third voter: two voters need each other."
 
 
 def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
-    """Yield the findings. The first one is about the quorum, and is ``healthy`` if that
-    is intact.
+    """Yield the findings.
+
+    The first one is about the quorum, and is ``healthy`` if that is intact.
     """
     yield _quorum(cluster)
     yield from _broken_links(cluster)

@@ -12,9 +12,7 @@ from minicloud.health.observed import Observed
 
 @frozen
 class Comparison:
-    """The hashes that members of one cluster and one version have computed at the same
-    log entry.
-    """
+    """The hashes that members of one cluster and one version computed at the same log entry."""
 
     index: int
     hashes: dict[str, dict[str, str]]

@@ -13,14 +13,16 @@ QUEUE_MS = 5
 """A node is overloaded if the work for its clients keeps waiting this long for its turn."""
 
 HELD_BACK_PERCENT = 50
-"""If an overloaded node uses at most this share of a core, it mostly waits: for the processor, or
-for its disk.
+"""If an overloaded node uses at most this share of a core, it mostly waits.
+
+It waits for the processor, or for its disk.
 """
 
 SLOW_COMMIT_MS = 200
 SLOW_COMMIT_HEARTBEATS = 2
-"""A commit is slow if it reaches both limits. Distant nodes have a longer heartbeat interval, so
-their usual commits raise no warning.
+"""A commit is slow if it reaches both limits.
+
+Distant nodes have a longer heartbeat interval, so their usual commits raise no warning.
 """
 
 

@@ -110,8 +110,9 @@ def with_slow_disk(cluster: ClusterHealth) -> list[Observed]:
 
 
 def stalling_members(cluster: ClusterHealth) -> list[Observed]:
-    """Return the members that ``stalling`` names. It gives way to ``unstable`` and
-    ``slow_disk``.
+    """Return the members that ``stalling`` names.
+
+    It gives way to ``unstable`` and ``slow_disk``.
     """
     if _causes_of_instability(cluster):
         return []

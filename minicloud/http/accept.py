@@ -4,8 +4,7 @@ from __future__ import annotations
 
 
 def prefers_type(accept: str, wanted: str, usual: str) -> bool:
-    """Return whether the header names the media type ``wanted``, and ranks it no lower than
-    ``usual``.
+    """Return whether the header names the media type ``wanted``, ranked no lower than ``usual``.
 
     A wildcard such as ``*/*`` names neither type.
     """
@@ -18,8 +17,9 @@ def prefers_type(accept: str, wanted: str, usual: str) -> bool:
 
 
 def _rank(parameters: list[str]) -> float:
-    """Return the weight in the parameter ``q``. It is 1 if there is none, and 0 if it is not a
-    number.
+    """Return the weight in the parameter ``q``.
+
+    It is 1 if there is none, and 0 if it is not a number.
     """
     for parameter in parameters:
         name, _, value = parameter.partition("=")

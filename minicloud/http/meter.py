@@ -35,9 +35,7 @@ class FailedHandshake:
 
 
 Observer: TypeAlias = Callable[[Mapping[Any, Usage], float], None]
-"""Called after each piece of work, with the requests that it served and the seconds that
-it took.
-"""
+"""Called after each piece of work, with the requests that it served and the seconds it took."""
 
 
 class Meter:
@@ -50,8 +48,9 @@ class Meter:
         """The requests of the piece that is running. None between pieces."""
 
     def timed(self, work: Callable[[], object]) -> None:
-        """Run a piece of work, and report it. Inside of another piece, it becomes a part
-        of that.
+        """Run a piece of work, and report it.
+
+        Inside of another piece, it becomes a part of that.
         """
         if self._served is not None:
             work()
@@ -66,8 +65,9 @@ class Meter:
         self._report(served, self._now() - began_at)
 
     def note(self, request: Hashable, body_bytes: int = 0, status: int = 0, setup_s: float = 0.0) -> None:
-        """Record that the running code serves ``request``. See ``Usage`` for the
-        other arguments.
+        """Record that the running code serves ``request``.
+
+        See ``Usage`` for the other arguments.
         """
         if self._served is None:
             if self.observers:

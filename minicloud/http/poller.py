@@ -24,8 +24,9 @@ select: Any = _select  # typed Any, because the type checker finds no select.epo
 
 
 def listen(reactor: Any, port: int, factory: IProtocolFactory, backlog: int, interface: str) -> IListeningPort:
-    """Listen like ``reactor.listenTCP``. On Linux, use ``SocketPoller`` for speed. Raises
-    CannotListenError.
+    """Listen like ``reactor.listenTCP``.
+
+    On Linux, use ``SocketPoller`` for speed. Raises CannotListenError.
     """
     if sys.platform != "linux":
         listening: IListeningPort = reactor.listenTCP(port, factory, backlog, interface)

@@ -20,9 +20,7 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record, RecordExtras, extras_of
 
 MAX_TREE_KEYS = MAX_DELETED_KEYS
-"""Limit on the keys that the ``get-tree`` and ``delete-tree`` steps of one command
-cover together.
-"""
+"""Limit on the keys that one command's ``get-tree`` and ``delete-tree`` steps cover together."""
 
 
 @define(eq=False)

@@ -85,7 +85,8 @@ def restored(record: Record, revision: int) -> Record:
 
 
 def byte_size(records: Block) -> int:
-    """Return the total size of keys (as UTF-8) and values, in bytes. ``join`` and ``map`` are used
-    for speed.
+    """Return the total size of keys (as UTF-8) and values, in bytes.
+
+    ``join`` and ``map`` are used for speed.
     """
     return len("".join(records).encode("utf-8")) + sum(map(len, map(_value_of, records.values())))

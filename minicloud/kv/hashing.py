@@ -78,8 +78,9 @@ def _parts(view: FrozenView) -> Iterator[tuple[str, Iterable[object]]]:
 
 
 def _plain(item: object) -> object:
-    """Replace all structs in ``item`` by lists. Keys and versions are too many for
-    this function.
+    """Replace all structs in ``item`` by lists.
+
+    Keys and versions are too many for this function.
     """
     if isinstance(item, Struct):
         return [type(item).__name__, *map(_plain, astuple(item))]

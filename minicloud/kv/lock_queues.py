@@ -23,8 +23,10 @@ from minicloud.kv.outcomes import TooMany
 from minicloud.kv.records import RecordExtras
 
 MAX_WAITERS = 10_000
-"""Limit on the waiters of all locks together. Each waiter has a connection, and the leader checks
-all waiters a few times a second."""
+"""Limit on the waiters of all locks together.
+
+Each waiter has a connection, and the leader checks all waiters a few times a second.
+"""
 
 
 class Waiter(Struct, frozen=True, gc=False, tag="waiter", omit_defaults=True, forbid_unknown_fields=True):
@@ -41,8 +43,11 @@ class LockQueues:
 
     def __init__(self) -> None:
         self._by_key: dict[str, OrderedDict[str, Waiter]] = {}
-        """The waiters of each lock, by ticket. Each queue is an OrderedDict, because a plain dict
-        would have to skip the slots of all removed waiters to find the first one."""
+        """The waiters of each lock, by ticket.
+
+        Each queue is an OrderedDict, because a plain dict would have to skip the slots of all
+        removed waiters to find the first one.
+        """
         self._count = 0
         self.counts: Counter[int] = Counter()
         """The number of waiters of each owner that has any."""

@@ -12,8 +12,7 @@ _LAST_CHARACTER = "\U0010ffff"
 
 
 def end_of_prefix(prefix: str) -> str | None:
-    """Return the smallest string that sorts after every string with that prefix, or None if there
-    is none.
+    """Return the smallest string that sorts after every string with that prefix, or None.
 
     The result is the prefix with its last character incremented. A trailing U+10FFFF cannot be
     incremented, so it is removed first.

@@ -1,5 +1,6 @@
-"""A node responds to requests and carries out the decisions of consensus: it saves, sends and
-applies entries.
+"""A node responds to requests and carries out the decisions of consensus.
+
+It saves, sends and applies entries.
 
 :class:`~minicloud.node.node.Node` is the public interface of this package. The node does no I/O
 itself: its clock, random source, storage and network are passed in. Begin with ``driver``, which

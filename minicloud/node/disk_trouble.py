@@ -64,8 +64,9 @@ class DiskTrouble:
         guard: Callable[[Callable[[], None]], None],
         drain: Callable[[], None],
     ) -> None:
-        """``drain`` repeats the work that failed. If the work fails again, ``drain`` calls
-        :meth:`pause`.
+        """``drain`` repeats the work that failed.
+
+        If the work fails again, ``drain`` calls :meth:`pause`.
         """
         self._driver = driver
         self._conditions = driver.conditions
@@ -123,8 +124,9 @@ class DiskTrouble:
     # Halting
 
     def check_folder(self) -> None:
-        """Halt the node if a file of its data folder is lost. Pause it if the files cannot be
-        checked.
+        """Halt the node if a file of its data folder is lost.
+
+        Pause it if the files cannot be checked.
         """
         try:
             self._halt_if_data_is_lost()

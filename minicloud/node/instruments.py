@@ -26,8 +26,9 @@ class NodeInstruments:
     proposal_failed: Callable[[], None] = _ignore
     """A queued proposal was rejected, was lost, or has timed out."""
     commit_seconds: Callable[[float], None] = _ignore
-    """Time from a proposal to its outcome. Proposals that are appended and applied together count
-    as one measurement.
+    """Time from a proposal to its outcome.
+
+    Proposals that are appended and applied together count as one measurement.
     """
     snapshot_taken: Callable[[int, float], None] = _ignore
     """A snapshot was saved. The arguments are its size in bytes and the seconds spent."""
@@ -39,8 +40,9 @@ class NodeInstruments:
 
 @define
 class Operations:
-    """Operations on keys that this node has served since its start. A forwarded operation is
-    counted only on the leader.
+    """Operations on keys that this node has served since its start.
+
+    A forwarded operation is counted only on the leader.
     """
 
     puts: int = 0

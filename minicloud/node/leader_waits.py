@@ -11,8 +11,11 @@ from minicloud.node.contact import LeaderContact
 from minicloud.node.errors import NodeError, NotLeader, fire
 
 MAX_ENDED = 200
-"""Limit on the waits that one tick ends. A node that has just been elected must go on sending
-heartbeats while it responds to thousands of clients."""
+"""Limit on the waits that one tick ends.
+
+A node that has just been elected must go on sending heartbeats while it responds to thousands of
+clients.
+"""
 
 
 class LeaderWaits:

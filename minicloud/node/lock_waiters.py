@@ -48,6 +48,7 @@ from minicloud.wire.commands import check_command
 
 GRACE_S = 2.0
 """If the lock is free, the first ticket in its queue is removed after this long without a request.
+
 That gives a client enough time to find a new leader. The time runs for all tickets in parallel, so
 even many dead waiters delay a lock by only about GRACE_S in total.
 """
@@ -56,13 +57,17 @@ ABSENCE_S = 60.0
 """A ticket that is not blocking a free lock is removed after this long without a request."""
 
 REVIEW_S = 0.25
-"""Time between two checks of all queues. A release need not wait for this check, because each
-lock's key is watched.
+"""Time between two checks of all queues.
+
+A release need not wait for this check, because each lock's key is watched.
 """
 
 STRANDED_S = GRACE_S / 4
-"""How long a former leader waits for the outcome of an early Acquire. It then fails the request, so
-that the client can reach the new leader before GRACE_S is over and its ticket is removed."""
+"""How long a former leader waits for the outcome of an early Acquire.
+
+It then fails the request, so that the client can reach the new leader before GRACE_S is over and
+its ticket is removed.
+"""
 
 
 @define(eq=False)
@@ -109,9 +114,10 @@ class LockWaiters:
         """The keys for which a Leave is under way."""
         self._reviewed_s = 0.0
         self._pending_releases: dict[Delete, float] = {}
-        """An early Acquire may take a lock after its request has ended, so no client knows that it
-        holds the lock. For each such lock: the Delete that releases it, and when to propose that
-        Delete."""
+        """The Deletes that release locks that no client knows it holds, and when to propose each.
+
+        Such a lock arises if an early Acquire takes it after its request has ended.
+        """
 
     def acquire(self, command: Acquire, wait_s: float, timeout_s: float, attribution: Attribution) -> Deferred[Outcome]:
         """See Node.acquire."""

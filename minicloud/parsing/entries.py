@@ -31,16 +31,19 @@ class ImportedKey(msgspec.Struct, frozen=True, gc=False):
     """The time to live in milliseconds, or 0 for a permanent key."""
     flags: int = 0
     is_lock: bool = False
-    """Whether the key is a lock. An import skips locks, because the holder would not know of the
-    imported lock, and would never release it.
+    """Whether the key is a lock.
+
+    An import skips locks, because the holder would not know of the imported lock, and would never
+    release it.
     """
     has_etcd_lease: bool = False
     """Whether the key expires in etcd, whose export does not say when."""
 
 
 _SHORT_LINE_BYTES = 64 * 1024
-"""Lines up to this length go to the slow parser unchecked. It needs at most a few milliseconds for
-such a line.
+"""Lines up to this length go to the slow parser unchecked.
+
+It needs at most a few milliseconds for such a line.
 """
 
 _FIELDS = ("key", "value", "value_base64", "expires_in", "ttl")
@@ -49,8 +52,9 @@ _IGNORED_FIELDS = ("lease", "revision", "create_revision", "version", "size_byte
 
 
 class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """A key with its value. The line's revisions and version are ignored: the store assigns new
-    ones.
+    """A key with its value.
+
+    The line's revisions and version are ignored: the store assigns new ones.
     """
 
     key: str

@@ -28,14 +28,16 @@ _QUOTED_BY_DOTENV = re.compile(_QUOTED.pattern.replace("[^']*", r"(?:[^'\\]|\\[\
 _UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
 _COMMENT = re.compile(r"[ \t]#.*")
 _CONTINUED = re.compile(r"[ \t]\\\n|.\\\n[ \t]+[^\s#]")
-"""Matches a backslash that joins two lines in a shell and in systemd, but not in Docker. It does
-not match the backslash at the end of a Windows path.
+"""Matches a backslash that joins two lines in a shell and in systemd, but not in Docker.
+
+It does not match the backslash at the end of a Windows path.
 """
 
 _DRIVE = re.compile(r"""[A-Za-z]:\\(?![\\"]|\$.*(?:'|\\\\))""", re.DOTALL)
-"""Matches a path such as ``C:\\temp`` whose backslashes are not doubled. It does not match what an
-export writes for a value that begins with ``C:"`` or ``C:$``. An export uses double quotes only if
-the value has a single quote or a backslash.
+"""Matches a path such as ``C:\\temp`` whose backslashes are not doubled.
+
+It does not match what an export writes for a value that begins with ``C:"`` or ``C:$``. An export
+uses double quotes only if the value has a single quote or a backslash.
 """
 
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}

@@ -1,5 +1,6 @@
-"""Parses JSON that people have written. Numbers stay as they are written: ``1.10`` is
-not ``1.1``.
+"""Parses JSON that people have written.
+
+Numbers stay as they are written: ``1.10`` is not ``1.1``.
 """
 
 from __future__ import annotations
@@ -12,16 +13,19 @@ from typing import Any
 from minicloud.parsing.text import BadInput
 
 _SPACE = re.compile(r"[ \t\r\n\ufeff]*")
-"""Matches white space, including the byte order mark, which appears in the middle of a text if two
-files were concatenated.
+"""Matches white space, including the byte order mark.
+
+That mark appears in the middle of a text if two files were concatenated.
 """
 
 _STRING = r'("(?:[^"\\\n]|\\.)*+"?)'
 _COMMENT = re.compile(_STRING + r"|//.*|/\*(?s:.*?)\*/|(/\*(?s:.*))")
 _LAST_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
-"""``_COMMENT`` and ``_LAST_COMMA`` match what ``relax`` removes. Both also match whole strings, so
-that a comment or comma inside a string is skipped, and ``_COMMENT`` also matches an unclosed
-comment. These extra matches are captured in groups, and ``relax`` leaves them unchanged.
+"""``_COMMENT`` and ``_LAST_COMMA`` match what ``relax`` removes.
+
+Both also match whole strings, so that a comment or comma inside a string is skipped, and
+``_COMMENT`` also matches an unclosed comment. These extra matches are captured in groups, and
+``relax`` leaves them unchanged.
 """
 
 NUMBER_OR_BOOLEAN = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
@@ -161,9 +165,7 @@ def dump(value: Any) -> str:
 
 
 def dump_in_pieces(value: Any) -> Iterator[str]:
-    """Yield the text of :func:`dump` piece by piece, so that the caller can stop when it gets too
-    long.
-    """
+    """Yield the text of :func:`dump` in pieces, so that the caller can stop if it gets too long."""
     if isinstance(value, bytes):
         raise BadInput("expected text, not !!binary, which JSON cannot hold")
     if isinstance(value, dict):

@@ -1,5 +1,6 @@
-"""Turns nested settings into keys and values: ``{"db": {"port": 5432}}`` becomes the key
-``db/port`` with the value ``5432``.
+"""Turns nested settings into keys and values.
+
+For example, ``{"db": {"port": 5432}}`` becomes the key ``db/port`` with the value ``5432``.
 
 The same rules apply to the files that ``cloudctl`` reads, and to the mappings that are given to the
 Python clients.
@@ -16,8 +17,9 @@ from minicloud.parsing.text import BadInput
 
 
 def flat_settings(document: dict[str, Any], max_value_bytes: int) -> Iterator[tuple[str, bytes]]:
-    """Yield a key for each value. The names of nested objects are joined by slashes. Raises
-    BadInput.
+    """Yield a key for each value.
+
+    The names of nested objects are joined by slashes. Raises BadInput.
     """
     seen: set[str] = set()
     for key, value in _flatten(document, ""):

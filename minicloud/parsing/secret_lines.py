@@ -12,8 +12,9 @@ _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?(?:(?:MINICLOUD_)?AUTH_TOKEN|MINICLO
 """Matches the start of a line that assigns one of the variables in VARIABLES."""
 
 _OTHER_ASSIGNMENT = re.compile(r"(?:export[ \t]+|set[ \t]+|\$env:)?[A-Z][A-Z0-9_]{2,}[ \t]*=[^=]")
-"""Matches the assignment of another variable, such as ``DEBUG=true``. A secret in base64 does not
-match, because it has ``=`` only at its end.
+"""Matches the assignment of another variable, such as ``DEBUG=true``.
+
+A secret in base64 does not match, because it has ``=`` only at its end.
 """
 
 VARIABLES = {"auth_token": ("AUTH_TOKEN", "MINICLOUD_AUTH_TOKEN"), "cluster_secret": ("MINICLOUD_CLUSTER_SECRET",)}

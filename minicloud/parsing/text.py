@@ -23,8 +23,9 @@ PIECE_BYTES = 256 * 1024
 """How many bytes are read from a file at a time."""
 
 MAX_TEXT_BYTES = 256 * 1024 * 1024
-"""The maximum size of a text that is held in memory at once. It applies to a single line, and to a
-document that cannot be read line by line.
+"""The maximum size of a text that is held in memory at once.
+
+It applies to a single line, and to a document that cannot be read line by line.
 """
 
 _BEGINNINGS = (
@@ -34,8 +35,9 @@ _BEGINNINGS = (
     (rb"[^\0]\0[^\0]\0", "utf-16-le"),
     (rb"\0[^\0]\0[^\0]", "utf-16-be"),
 )
-"""Patterns for the first bytes of a text that is not plain UTF-8, each with its encoding. Such a
-text begins with a byte order mark, or with two ASCII characters in UTF-16.
+"""Patterns for the first bytes of a text that is not plain UTF-8, each with its encoding.
+
+Such a text begins with a byte order mark, or with two ASCII characters in UTF-16.
 """
 _BEGINNING_BYTES = 4
 
@@ -44,8 +46,9 @@ _CODE_PAGES = (*_WESTERN_CODE_PAGES, "cp852", "cp866", "cp857", "cp737", "cp775"
 """The common single-byte code pages of a Windows console."""
 
 _SAMPLE_RUNS = 20
-"""How many runs of non-ASCII characters are examined in a line. A few are enough to distinguish
-garbled text from real text.
+"""How many runs of non-ASCII characters are examined in a line.
+
+A few are enough to distinguish garbled text from real text.
 """
 
 _WORD = re.compile(rb"(?<![A-Za-z])[A-Za-z]*+[\x80-\xff][A-Za-z\x80-\xff]*")
@@ -54,8 +57,9 @@ _WORD_ENDS = "®™©°²³…\u2019“”«»\u2013—\xa0"
 """Symbols and punctuation that may follow a real word directly."""
 
 _FOREIGN_TO_LATIN = re.compile(r"[A-Za-z\u0240-\u02ff\u0340-\u037f\u04c0-\u07ff]+")
-"""Matches ASCII letters mixed with characters that hardly ever occur among them, such as phonetic
-signs, Hebrew and Arabic.
+"""Matches ASCII letters mixed with characters that hardly ever occur among them.
+
+Examples are phonetic signs, Hebrew and Arabic.
 """
 
 _ASCII_LINE_END_AS_UTF16 = re.compile(r"[\u2020-\u7e7e][\u0a0d\u0a20-\u0a7e]")
@@ -65,8 +69,10 @@ _LEADING_BOMS = re.compile("^\ufeff+", re.MULTILINE)
 """Matches the byte order marks that concatenating files leaves at the start of a line."""
 
 WINDOWS_PATH = re.compile(r"(?:[A-Zcd]:|\.\.?|\\\\\w[\w.-]*)\\[abefnrtvLNP]\w")
-"""Matches the beginning of a Windows path whose backslashes are not doubled. In double quotes, a
-parser would take parts such as ``\\t`` and ``\\n`` for escapes, and so change the path.
+"""Matches the beginning of a Windows path whose backslashes are not doubled.
+
+In double quotes, a parser would take parts such as ``\\t`` and ``\\n`` for escapes, and so change
+the path.
 """
 
 UNUSUAL_SPACE = r"[\xa0\u2000-\u200b\u202f\u205f\u3000]"
@@ -121,8 +127,9 @@ def encoding_of(data: bytes) -> str:
 
 
 class Recoder:
-    """Turns text that arrives in pieces into UTF-8 without a byte order mark, with ``\\n`` as the
-    line end.
+    """Turns text that arrives in pieces into UTF-8.
+
+    The result has no byte order mark, and its lines end with ``\\n``.
 
     Invalid input does not raise an error here, but becomes invalid UTF-8. The parser then raises
     the error, because only the parser knows the line number.
@@ -213,8 +220,9 @@ def decode(utf8: bytes | bytearray, first_line: int = 1) -> str:
 
 
 def is_seekable(stream: IO[bytes]) -> bool:
-    """Return whether a stream can be rewound. On Windows, ``seekable()`` is wrongly true for a
-    pipe.
+    """Return whether a stream can be rewound.
+
+    On Windows, ``seekable()`` is wrongly true for a pipe.
     """
     if sys.platform == "win32" and isinstance(stream, io.BufferedReader):
         return stat.S_ISREG(os.fstat(stream.fileno()).st_mode)
@@ -233,11 +241,14 @@ class TextFile:
         self.lacks_last_line_end = False
         """Whether the file ends in the middle of a line. It is set when the end has been read."""
         self.is_trusted = bool(encoding)
-        """Whether text that looks garbled is accepted: the user has named the encoding, or
-        ``backups.format.verify`` has found the checksum to be right.
+        """Whether text that looks garbled is accepted.
+
+        It is if the user has named the encoding, or ``backups.format.verify`` has found the
+        checksum to be right.
         """
         self.undone_code_page = ""
         """If set, each line is repaired by reversing this code page's garbling.
+
         ``backups.format.verify`` sets it to the code page with which the checksum is right.
         """
 
@@ -251,9 +262,7 @@ class TextFile:
 
     @property
     def may_be_garbled(self) -> bool:
-        """Whether PowerShell may have written the text read so far, so that its lines must be
-        checked.
-        """
+        """Whether PowerShell may have written the text so far, so that its lines need checking."""
         return self.is_resaved and not self.is_trusted
 
     def batches(self) -> Iterator[list[bytes]]:
@@ -310,8 +319,9 @@ class TextFile:
                 yield number, line
 
     def text(self) -> str:
-        """Return the whole text, in which every line has a line end. Raises BadInput
-        and OSError.
+        """Return the whole text, in which every line has a line end.
+
+        Raises BadInput and OSError.
         """
         return decode(self._joined_lines())
 
@@ -347,8 +357,9 @@ def reject_garbled(line: bytes, number: int = 0) -> None:
 
 
 def _is_real_word(word: bytes, code_page: str) -> bool:
-    """Return whether a word is real text that only looks garbled, like ``Íñigo`` or
-    ``NESCAFÉ®``.
+    """Return whether a word is real text that only looks garbled.
+
+    Examples are ``Íñigo`` and ``NESCAFÉ®``.
     """
     stem = word.decode("utf-8", "replace").rstrip(_WORD_ENDS).replace("\u2019", "")
     ascii_letters = stem.encode("ascii", "ignore")

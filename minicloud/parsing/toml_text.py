@@ -14,13 +14,16 @@ from minicloud.parsing.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.parsing.text import WINDOWS_PATH, BadInput
 
 MAX_NESTING_COST = 2_000_000
-"""The base budget for the dotted names in a file, such as ``a.b.c``. ``_check_nesting`` explains
-how the cost of a name is computed. A single name with 1,000 parts fits into this budget.
+"""The base budget for the dotted names in a file, such as ``a.b.c``.
+
+``_check_nesting`` explains how the cost of a name is computed. A single name with 1,000 parts fits
+into this budget.
 """
 
 NESTING_COST_PER_CHARACTER = 16
-"""Each character of the file adds this much to the budget. The names in an ordinary file cost about
-1 per character.
+"""Each character of the file adds this much to the budget.
+
+The names in an ordinary file cost about 1 per character.
 """
 
 _ERROR = re.compile(
@@ -40,8 +43,10 @@ _STRING_OR_COMMENT = re.compile(
     ),
     re.DOTALL,
 )
-"""Matches a string or a comment. The closing quotes are optional, so that an unclosed string is
-scanned only once, and not again from each quote inside it.
+"""Matches a string or a comment.
+
+The closing quotes are optional, so that an unclosed string is scanned only once, and not again from
+each quote inside it.
 """
 
 _TIME = r"(?:\d{4}-\d\d-\d\d[Tt ])?\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:[Zz]|[-+]\d\d:\d\d)?"
@@ -87,8 +92,7 @@ def _parse(text: str) -> dict[str, Any]:
 
 
 def _check_nesting(text: str) -> None:
-    """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the
-    memory.
+    """Raise BadInput if dotted names (``a.b.c``) are so long that tomllib would fill the memory.
 
     For each part of a name, tomllib keeps the whole path to that part, which begins with the name
     of the section. So the cost of a name is its number of parts times the length of that path.

@@ -31,8 +31,10 @@ class _Size(NamedTuple):
 
     values: int
     characters: int
-    """The total length of the keys and values. Nested names are later joined into keys such as
-    ``db/port``, so the name ``db`` counts once for each value below it.
+    """The total length of the keys and values.
+
+    Nested names are later joined into keys such as ``db/port``, so the name ``db`` counts once for
+    each value below it.
     """
 
 

@@ -21,8 +21,9 @@ _INDENTATION = re.compile(rf"^ *+{NO_BREAK_SPACE}", re.MULTILINE)
 """Matches only no-break spaces, because a paragraph of Japanese begins with a wide space."""
 
 _ITEM_WITH_TEXT = re.compile(rf" *+- [^:\n]++:{UNUSUAL_SPACE}\S.*")
-"""Matches a list item such as ``- Note: text``, with the space of French typography. A web page
-replaces either all spaces, including the one after the dash, or only repeated spaces.
+"""Matches a list item such as ``- Note: text``, with the space of French typography.
+
+A web page replaces either all spaces, including the one after the dash, or only repeated spaces.
 """
 
 _SPACES_AND_DASHES = re.compile(r"[ -]*+")

@@ -20,15 +20,17 @@ from minicloud.parsing.value_counts import yaml_exceeds
 from minicloud.parsing.yaml_aliases import check_expansion
 
 MAX_OPEN_BRACKETS = 350
-"""The limit on how deeply ``[`` and ``{`` may be nested. A deeper file would hit Python's recursion
-limit anyway, but only after seconds of parsing.
+"""The limit on how deeply ``[`` and ``{`` may be nested.
+
+A deeper file would hit Python's recursion limit anyway, but only after seconds of parsing.
 """
 
 _TOO_DEEP = "it is nested too deeply"
 
 _DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
-"""Matches the text after a key if YAML takes the intended value for a comment, an anchor or a tag,
-as in ``color: #ff0000``.
+"""Matches the text after a key if YAML takes the intended value for a comment, an anchor or a tag.
+
+An example is ``color: #ff0000``.
 """
 
 _DROPPED_ITEM = re.compile(r"[ \t]+#\S")
@@ -57,8 +59,9 @@ _REASONS = {
     "<block end>": "check the indentation, and that only spaces and a comment follow the value",
     "another document": "expected one document, but --- begins another",
 }
-"""If a message of PyYAML contains one of these phrases, we show our own text instead. Most of
-PyYAML's messages quote a part of the value, which may be a secret.
+"""If a message of PyYAML contains one of these phrases, we show our own text instead.
+
+Most of PyYAML's messages quote a part of the value, which may be a secret.
 """
 
 
@@ -143,8 +146,9 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
 
 
 def documents(text: str) -> list[tuple[Any, yaml.Node]]:
-    """Parse a text with several documents. Return each non-empty document with its tree
-    of nodes.
+    """Parse a text with several documents.
+
+    Return each non-empty document with its tree of nodes.
     """
     with _explained(text):
         loader = _Loader(text)

@@ -35,8 +35,9 @@ class LinkFactory:
     owner: LinkOwner
 
     def dialler(self, node_id: str, address: PeerAddress, elsewhere: Callable[[], Sequence[str]]) -> Dialler:
-        """Return a dialler for the peer. The caller must start it. For ``elsewhere``,
-        see Dialler.
+        """Return a dialler for the peer.
+
+        The caller must start it. For ``elsewhere``, see Dialler.
         """
 
         def begin(names: CertificateNames) -> DiallerHandshake:
@@ -76,7 +77,8 @@ class LinkFactory:
 
 
 def fresh_nonce() -> str:
-    """Return a nonce, which makes each handshake unique: hex digits from the operating system's
-    random source.
+    """Return a nonce, which makes each handshake unique.
+
+    It consists of hex digits from the operating system's random source.
     """
     return secrets.token_hex(NONCE_BYTES)

@@ -48,8 +48,9 @@ def _is_responsive(raft: State, node_id: str) -> bool:
 
 
 def _may_wait(raft: State, lead: Leadership) -> bool:
-    """Return whether this leader is new, and the voters that receive data would complete a
-    majority.
+    """Return whether this leader is new, and may still get a majority.
+
+    That is so if the voters that receive data would complete a majority.
     """
     if raft.commit_index >= lead.term_start_index:
         return False

@@ -20,14 +20,16 @@ class EntryKind(enum.Enum):
     NO_OP = "no_op"
     """Appended by a new leader, so that entries of earlier terms can commit (paper, section 8)."""
     CONFIGURATION = "configuration"
-    """``configuration`` is in force as soon as the entry is in the log, committed or not (thesis,
-    section 4.1).
+    """``configuration`` is in force as soon as the entry is in the log, committed or not.
+
+    See the thesis, section 4.1.
     """
 
 
 class Entry(Struct, frozen=True, gc=False, omit_defaults=True):
-    """One entry of the replicated log. Two entries with the same index and term are identical (Log
-    Matching).
+    """One entry of the replicated log.
+
+    Two entries with the same index and term are identical (Log Matching).
     """
 
     term: int
@@ -35,8 +37,9 @@ class Entry(Struct, frozen=True, gc=False, omit_defaults=True):
     index: int
     """Position in the log, from 1, without gaps."""
     data: Any = None
-    """The command if ``kind`` is COMMAND, otherwise None. This package only calls ``len`` on it, to
-    get its size in bytes.
+    """The command if ``kind`` is COMMAND, otherwise None.
+
+    This package only calls ``len`` on it, to get its size in bytes.
     """
     kind: EntryKind = EntryKind.COMMAND
     configuration: Configuration | None = None
@@ -48,8 +51,9 @@ class Batch(Struct, frozen=True, gc=False):
 
     entries: Sequence[Entry]
     encoded: bytes = b""
-    """The entries as they are sent and stored. Empty if they are not encoded yet; they are then
-    encoded when needed.
+    """The entries as they are sent and stored.
+
+    Empty if they are not encoded yet; they are then encoded when needed.
     """
     size_bytes: int = 0
     """Sum of ``log.entry_bytes`` over the entries."""
@@ -57,22 +61,25 @@ class Batch(Struct, frozen=True, gc=False):
 
 @frozen
 class HardState:
-    """The state that must be on stable storage before a server responds (paper, figure 2,
-    "Persistent state").
+    """The state that must be on stable storage before a server responds.
+
+    See the paper, figure 2, "Persistent state".
     """
 
     current_term: int = 0
     """Latest term seen, from 0. Never decreases."""
     voted_for: str = ""
-    """The node that this server voted for in ``current_term``, or empty. Set at most once
-    a term.
+    """The node that this server voted for in ``current_term``, or empty.
+
+    Set at most once a term.
     """
 
 
 @frozen
 class SnapshotMeta:
-    """Describes a snapshot. It replaces the log up to and including ``index`` (paper,
-    section 7).
+    """Describes a snapshot.
+
+    It replaces the log up to and including ``index`` (paper, section 7).
     """
 
     index: int
@@ -82,6 +89,7 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index at which ``configuration`` took effect, usually the index of its entry. A cluster
-    created from a backup or by recovery has no entry for its first configuration.
+    """Log index at which ``configuration`` took effect, usually the index of its entry.
+
+    A cluster created from a backup or by recovery has no entry for its first configuration.
     """

@@ -40,8 +40,9 @@ class Ready(Struct, frozen=True):
     hard_state: HardState | None = None
     """The term and vote to save; None if unchanged."""
     snapshot: SnapshotMeta | None = None
-    """A received snapshot that must now replace the log. This is the snapshot that the driver
-    reported with ``Raft.snapshot_received``.
+    """A received snapshot that must now replace the log.
+
+    This is the snapshot that the driver reported with ``Raft.snapshot_received``.
     """
     batches: Sequence[Batch] = ()
     """Entries to save. Any entries on disk at the same or later indexes are removed first."""
@@ -53,6 +54,7 @@ class Ready(Struct, frozen=True):
     """Ids of reads that will not be confirmed. The driver requests them again with a new id."""
     chunks: Sequence[ReceivedChunk] = ()
     snapshots_wanted: Sequence[str] = ()
-    """Followers that need entries which the leader has compacted. The driver sends each of them the
-    newest snapshot.
+    """Followers that need entries which the leader has compacted.
+
+    The driver sends each of them the newest snapshot.
     """

@@ -6,8 +6,9 @@ import enum
 
 
 class Role(enum.Enum):
-    """A server has exactly one role. A learner is a follower, too: the configuration says which
-    members are voters.
+    """A server has exactly one role.
+
+    A learner is a follower, too: the configuration says which members are voters.
     """
 
     FOLLOWER = "follower"

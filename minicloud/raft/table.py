@@ -33,8 +33,9 @@ def ignore(raft: State, sender: str, message: object) -> None:
 
 
 def second_leader(raft: State, sender: str, message: object) -> None:
-    """Reject a second leader in our own term, which would violate Election Safety (paper, figure
-    3).
+    """Reject a second leader in our own term, which would violate Election Safety.
+
+    See the paper, figure 3.
     """
     raise ProtocolViolation(f"{sender} claims to lead term {raft.current_term}, in which {raft.node_id} leads")
 

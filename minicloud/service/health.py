@@ -1,5 +1,6 @@
-"""``python -m minicloud.service.health [URL]`` checks whether a node is alive. Containers use it as
-their health check.
+"""``python -m minicloud.service.health [URL]`` checks whether a node is alive.
+
+Containers use it as their health check.
 
 Exits with 0 if the URL returns status 200, otherwise with 1 and one line with the reason. Without a
 URL, it checks the node in this container, whether that serves HTTP or HTTPS.

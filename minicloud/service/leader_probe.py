@@ -1,5 +1,6 @@
-"""Checks that the leader answers at the HTTP address to which this node forwards and redirects
-writes.
+"""Checks that the leader answers at its HTTP address.
+
+That is the address to which this node forwards and redirects writes.
 """
 
 from __future__ import annotations
@@ -19,29 +20,31 @@ from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 
 CHECK_INTERVAL_S = 0.2
-"""How often we check whether the leader or its address has changed. An unreachable leader is also
-probed at this interval.
+"""How often we check whether the leader or its address has changed.
+
+An unreachable leader is also probed at this interval.
 """
 
 RECHECK_S = 5.0
 """How often we probe a leader that was reachable last time."""
 
 MAX_STALLED_S = CONNECT_TIMEOUT_S / 2
-"""If this node has stalled for so long during a probe, a failure says nothing about the leader:
-after a stall, the timeout fires before the sockets are read.
+"""If this node has stalled for so long during a probe, a failure says nothing about the leader.
+
+After a stall, the timeout fires before the sockets are read.
 """
 
 LOOKUP_INTERVAL_S = 30.0
-"""How often the members' host names are looked up. This keeps their addresses in the cache, in case
-a member becomes leader while DNS is down.
+"""How often the members' host names are looked up.
+
+This keeps their addresses in the cache, in case a member becomes leader while DNS is down.
 """
 
 _log = Logger(namespace="minicloud.service.leader_reach")  # Users' log filters know this name.
 
 
 class LeaderProbe:
-    """Sets the node's condition LEADER_UNREACHABLE while the leader cannot be reached, and clears
-    it afterwards.
+    """Keeps the node's condition LEADER_UNREACHABLE set for as long as the leader is unreachable.
 
     ``scheme`` is "http" or "https". ``look_up`` starts a DNS lookup (see HostNames.refresh).
     """

@@ -1,5 +1,6 @@
-"""The node's log file. ``common.system.background_writer`` writes the log to a terminal or
-a pipe.
+"""The node's log file.
+
+``common.system.background_writer`` writes the log to a terminal or a pipe.
 """
 
 from __future__ import annotations

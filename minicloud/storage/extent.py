@@ -47,8 +47,10 @@ class Extent(Struct, frozen=True):
     segment: int
     """Number of the newest log segment."""
     segment_bytes: int
-    """How many bytes of that segment were synced. This excludes the empty record that a clean
-    shutdown appends, because that record holds no entries and losing it is harmless.
+    """How many bytes of that segment were synced.
+
+    This excludes the empty record that a clean shutdown appends, because that record holds no
+    entries and losing it is harmless.
     """
     snapshot_index: int
     """Index of the last entry that the newest snapshot covers, or 0 if there is no snapshot."""

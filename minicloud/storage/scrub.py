@@ -18,13 +18,14 @@ STEP_BYTES = 64 * 1024
 """How much is read in one step. Checking that many bytes of small records takes a millisecond."""
 
 UNCACHED_BYTES = 64 * STEP_BYTES
-"""How much of a file is dropped from the page cache at once, so that we read what the disk has. A
-whole snapshot would block the node, and a single step would defeat the system's read-ahead."""
+"""How much of a file is dropped from the page cache at once, so that we read what the disk has.
+
+A whole snapshot would block the node, and a single step would defeat the system's read-ahead.
+"""
 
 
 class Scrubber:
-    """Checks the snapshot and the log's segments, and remembers the damaged ones until they are
-    gone.
+    """Checks the snapshot and the log's segments, and remembers damaged ones until they are gone.
 
     No file stays open between two steps, because Windows could then neither remove nor replace it.
     A failed read does not stop the node, whose memory may be the last good copy of the data.
@@ -67,8 +68,9 @@ class Scrubber:
         return paths
 
     def check(self, file: DurableSnapshot | Segment) -> Generator[None, None, bool]:
-        """Read a file in steps, and return whether it is damaged. Stop early if it becomes
-        obsolete.
+        """Read a file in steps, and return whether it is damaged.
+
+        Stop early if it becomes obsolete.
 
         Raises OSError if the file cannot be read now, which says nothing about its content.
         """

@@ -28,8 +28,9 @@ _log = Logger()
 
 
 def explain_no_leader(node: Node, problem: Problem) -> Problem:
-    """Return a ``no_leader`` problem with its likely cause. It keeps any count of the keys that
-    were written.
+    """Return a ``no_leader`` problem with its likely cause.
+
+    It keeps any count of the keys that were written.
     """
     if node.status().state == "Removed":
         return Code.REMOVED("This node was removed from its cluster; ask a member.", **problem.extra)

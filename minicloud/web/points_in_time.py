@@ -41,8 +41,10 @@ _LIKE_UNIX_TIME = 10**9
 _TIME = re.compile(
     r"([0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{1,9})?)([Zz]|[-+ ][0-9]{2}:[0-9]{2})"
 )
-"""Matches a time in the format of RFC 3339, section 5.6. A space may stand for the plus sign,
-because a plus sign that was not percent-encoded arrives as a space.
+"""Matches a time in the format of RFC 3339, section 5.6.
+
+A space may stand for the plus sign, because a plus sign that was not percent-encoded arrives as a
+space.
 """
 
 
@@ -126,8 +128,10 @@ class Reach:
 
     keeps_history: bool
     earliest: RevisionTime | None
-    """The earliest moment at which the state of all these keys is known. None if there is no such
-    moment to report."""
+    """The earliest moment at which the state of all these keys is known.
+
+    None if there is no such moment to report.
+    """
 
     def problem(self, fault: str, advice: str = "", **extra: Any) -> Problem:
         """Return a 410 that begins with ``fault``, and says how far back the history goes."""

@@ -19,8 +19,9 @@ from minicloud.node.instruments import Operations
 from minicloud.web.events.rates import Rates
 
 MAX_FORWARDS = 512
-"""Limit on requests that are forwarded at the same time. Further requests would not raise the
-throughput, and would only slow down those in flight.
+"""Limit on requests that are forwarded at the same time.
+
+Further requests would not raise the throughput, and would only slow down those in flight.
 """
 
 
@@ -29,26 +30,33 @@ class WebSettings:
     """The settings of the routes. They have been validated already."""
 
     advertise_addr: str
-    """``host:port`` at which others reach this node over HTTP. Requests may use this host name in
-    their ``Host`` header.
+    """``host:port`` at which others reach this node over HTTP.
+
+    Requests may use this host name in their ``Host`` header.
     """
     auth_token: str = ""
-    """The bearer token for writes and admin requests. If it is empty, these requests need no token.
-    ``Site.use_secrets`` replaces the token while the node is running.
+    """The bearer token for writes and admin requests.
+
+    If it is empty, these requests need no token. ``Site.use_secrets`` replaces the token while the
+    node is running.
     """
     member_proof: str = ""
-    """Secret that members send with forwarded requests, so that a leader at its connection limit
-    still serves them. If empty, no request counts as coming from a member.
+    """Secret that members send with forwarded requests.
+
+    With it, a leader at its connection limit still serves them. If empty, no request counts as
+    coming from a member.
     """
     auth_reads: bool = False
     """Whether reading keys also needs the token."""
     allowed_hosts: tuple[str, ...] = ()
-    """Names accepted in ``Host`` in addition to IP addresses, ``localhost`` and the host of
-    ``advertise_addr``.
+    """Further names that are accepted in ``Host``.
+
+    IP addresses, ``localhost`` and the host of ``advertise_addr`` are always accepted.
     """
     forward_writes: bool = False
-    """Whether a follower forwards writes (``follower_writes: forward``) instead of redirecting them
-    with a 307.
+    """Whether a follower forwards writes instead of redirecting them with a 307.
+
+    The setting for this is ``follower_writes: forward``.
     """
     max_value_bytes: int = DEFAULT_MAX_VALUE_BYTES
     """Largest value, in bytes."""
@@ -56,8 +64,9 @@ class WebSettings:
     """Whether this cluster uses HTTPS. Redirects and forwarding use the same scheme."""
     limits: ServerLimits = Factory(ServerLimits)
     max_forwards: int = MAX_FORWARDS
-    """How many requests may be forwarded to the leader at the same time. Further requests get a
-    503.
+    """How many requests may be forwarded to the leader at the same time.
+
+    Further requests get a 503.
     """
 
     @property
@@ -96,20 +105,23 @@ class Instruments:
     operations: Operations = Factory(Operations)
     on_requests: RequestsFinished = do_nothing
     rates: Rates | None = None
-    """The rates that ``/events`` shows. To include applied writes, the caller must report them to
-    ``rates.applied``.
+    """The rates that ``/events`` shows.
+
+    To include applied writes, the caller must report them to ``rates.applied``.
     """
     metrics_page: Callable[[str], tuple[str, Callable[[], bytes]]] = lambda accept: ("text/plain", bytes)
-    """Takes the ``Accept`` header; returns the content type of ``/metrics`` and a function that
-    builds its body.
+    """Returns the content type of ``/metrics``, and a function that builds its body.
+
+    Its argument is the ``Accept`` header.
     """
     describe_process: Callable[[RaftStatusDocument], object] = do_nothing
-    """Fills in the parts of the status that the Node does not know, such as memory use and disk
-    space."""
+    """Fills in the parts of the status that the Node does not know, such as memory and disk use."""
     debug: Callable[[], DebugDocument] = DebugDocument
     wall_clock: Callable[[], float] = time.time
     """The time shown in the Date header and in events. It is not used for durations."""
     request_id_prefix: str = Factory(lambda: secrets.token_hex(4))
     token_hex: Callable[[int], str] = secrets.token_hex
-    """Returns the given number of random bytes in hexadecimal, for secrets, tickets and ids. A
-    simulation passes its own function, so that a run can be replayed from its seed."""
+    """Returns the given number of random bytes in hexadecimal, for secrets, tickets and ids.
+
+    A simulation passes its own function, so that a run can be replayed from its seed.
+    """

@@ -1,5 +1,4 @@
-"""Encodes and decodes the JSON that members send to each other and store in their logs and
-snapshots.
+"""Encodes and decodes the JSON that members send each other and store in logs and snapshots.
 
 A *line* is one JSON value, such as a message or a record. Each line is parsed once, directly into a
 typed struct. Some structs are *mirrors*: they have the same fields as a class that the node uses,

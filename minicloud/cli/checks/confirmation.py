@@ -1,5 +1,6 @@
-"""Shows what ``undo``, ``apply``, ``edit``, ``copy`` or ``move`` will change, asks for
-confirmation, and then makes exactly those changes.
+"""Shows what a command will change, asks for confirmation, and then makes exactly those changes.
+
+The commands are ``undo``, ``apply``, ``edit``, ``copy`` and ``move``.
 
 The *plan* is the result of a dry run. The real request refers to the plan, and the node refuses the
 request if the changes would now be different.
@@ -29,13 +30,15 @@ if TYPE_CHECKING:
     from minicloud.client import KeyChange, RewriteResult
 
 MAX_SHOWN_CHANGES = 200
-"""The maximum number of changes that are shown before the confirmation prompt. A longer list would
-scroll off the screen. A dry run has no such limit.
+"""The maximum number of changes that are shown before the confirmation prompt.
+
+A longer list would scroll off the screen. A dry run has no such limit.
 """
 
 MAX_FETCHED_CHANGES = 20
-"""A node omits the values that do not fit into its response. We fetch up to this many of them, with
-separate requests.
+"""How many omitted values we fetch, with separate requests.
+
+A node omits the values that do not fit into its response. We fetch up to this many of them.
 """
 
 
@@ -50,8 +53,9 @@ class Confirmation:
     """Returns the value that a plan gives to a key, or None if that cannot be found out."""
     hide_values: bool
     masks_wanted: bool | None
-    """True for ``--hide-secrets`` and False for ``--show-secrets``. None is the default, which
-    masks secrets only on a terminal.
+    """True for ``--hide-secrets`` and False for ``--show-secrets``.
+
+    None is the default, which masks secrets only on a terminal.
     """
     full: bool
     names: NamePair | None = None
@@ -80,8 +84,9 @@ class Confirmation:
             output.write_message(_nothing_to_do(planned))
 
     def carry_out(self, planned: RewriteResult, *, yes: bool, warnings: Sequence[str] = ()) -> RewriteResult | None:
-        """Show the changes on stderr, ask for confirmation, and then make the changes. Return the
-        result, or None if the user has declined.
+        """Show the changes on stderr, ask for confirmation, and then make the changes.
+
+        Return the result, or None if the user has declined.
 
         ``warnings`` are shown last, where a long list of changes cannot push them off the screen.
         """
@@ -138,8 +143,9 @@ class Confirmation:
         masks.write_remark()
 
     def _show(self, planned: RewriteResult, stream: TextIO, limit: int | None) -> None:
-        """Print the planned changes, and the keys that the plan leaves out. If anything was
-        shortened, say on stderr how to see all of it.
+        """Print the planned changes, and the keys that the plan leaves out.
+
+        If anything was shortened, say on stderr how to see all of it.
         """
         if stream is sys.stdout:
             renderer = DiffRenderer.for_result(self.ctl.options.output, hide_values=self.hide_values, full=self.full)
@@ -175,8 +181,9 @@ class Confirmation:
         undo_remarks.warn_of_only_copies(planned)
 
     def _most_important(self, changes: tuple[KeyChange, ...], limit: int | None) -> tuple[KeyChange, ...]:
-        """Return up to ``limit`` changes. A shortened copy or move begins with the values that it
-        destroys.
+        """Return up to ``limit`` changes.
+
+        A shortened copy or move begins with the values that it destroys.
         """
         if self.names is None or limit is None or len(changes) <= limit:
             return changes[:limit]

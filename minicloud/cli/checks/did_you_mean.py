@@ -24,8 +24,9 @@ MAX_NAMED_AUTHORS = 10
 """If more authors have made changes, only those with the most similar names are shown."""
 
 MAX_NEIGHBOUR_PAGES = 10
-"""How many pages of names a delete lists for its warning. More would delay the
-delete noticeably.
+"""How many pages of names a delete lists for its warning.
+
+More would delay the delete noticeably.
 """
 
 MAX_LOOKED_UP_KEYS = 20
@@ -33,9 +34,7 @@ MAX_LOOKED_UP_KEYS = 20
 
 
 def other_authors(ctl: Invocation, by: str, *, key: str | None, prefix: str | None, since: str | None) -> str:
-    """Return a hint that lists the authors of recent changes, or ``""`` if ``by`` is one
-    of them.
-    """
+    """Return a hint that lists the recent changes' authors, or ``""`` if ``by`` is among them."""
     from minicloud.client import ClientError
 
     authors: list[str] = []
@@ -84,8 +83,10 @@ def changes_under(ctl: Invocation, key: str, command: str) -> str:
 
 
 def neighbours(ctl: Invocation, prefix: str) -> str:
-    """Return a warning if a prefix without a final slash matches any folder, and also something
-    outside of ``PREFIX/``. For example, ``prod/api`` matches ``prod/api-v2/``.
+    """Return a warning if a prefix without a final slash matches more than the user may expect.
+
+    That is the case if the prefix matches any folder, and also something outside of ``PREFIX/``.
+    For example, ``prod/api`` matches ``prod/api-v2/``.
 
     Otherwise, return ``""``. A prefix that matches no folder, such as ``session-``, is no typo.
     """
@@ -157,9 +158,10 @@ def _is_certainly_no_move(ctl: Invocation, revision: int, undo: RewriteResult) -
 
 
 def folder_hint(key: str, command: str) -> str:
-    """Return the hint for a user who gave a key, such as ``db``, but probably meant the prefix
-    ``db/``. ``command`` is the command to suggest, with ``{}`` in place of the prefix if an option
-    takes it. Otherwise, the prefix becomes the positional argument.
+    """Return the hint for a user who gave a key (``db``), but probably meant a prefix (``db/``).
+
+    ``command`` is the command to suggest, with ``{}`` in place of the prefix if an option takes it.
+    Otherwise, the prefix becomes the positional argument.
     """
     folder = folder_of(key)
     operands = [] if "{}" in command else [folder]

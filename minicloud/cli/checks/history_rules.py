@@ -28,6 +28,7 @@ def wants_warnings() -> bool:
 
 def rule_for(rules: Sequence[HistoryRule], name: str) -> HistoryRule | None:
     """Return the rule with the longest prefix that matches ``name``, which is a key or a prefix.
+
     Return None if no rule matches, in which case no history is kept for ``name``.
     """
     matching = [rule for rule in rules if name.startswith(rule.prefix)]
@@ -50,8 +51,9 @@ def loss_text(current: HistoryRule | None, versions: int, age_s: float) -> str:
 
 
 def readable_rules(ctl: Invocation) -> HistoryRules | None:
-    """Return the history rules, or None if they cannot be read, for example because the token lacks
-    the permission.
+    """Return the history rules, or None if they cannot be read.
+
+    For example, the token may lack the permission.
     """
     from minicloud.client import ClientError
 
@@ -76,8 +78,9 @@ def keeps_all_keys(rules: Sequence[HistoryRule]) -> bool:
 
 
 def warn_of_lost_values(ctl: Invocation, planned: RewriteResult, *, asks_to_undo: bool) -> bool:
-    """On a terminal, name the keys whose values a plan replaces or deletes for good. Return whether
-    any were named.
+    """On a terminal, name the keys whose values a plan replaces or deletes for good.
+
+    Return whether any were named.
 
     A limited token may not read the rules, and no other response reveals them. The question of an
     undo then gets a note if it deletes keys. A key that gets an earlier value back has a history.
@@ -102,8 +105,10 @@ def warn_of_lost_values(ctl: Invocation, planned: RewriteResult, *, asks_to_undo
 
 
 def warn_of_other_limits(ctl: Invocation, planned: RewriteResult, names: NamePair) -> None:
-    """On a terminal, warn once if a key that a copy or a move creates gets other history limits
-    than its source. Each key is checked, because a subfolder can have a rule of its own.
+    """Warn if a key that a copy or a move creates gets other history limits than its source.
+
+    The warning appears once, and only on a terminal. Each key is checked, because a subfolder can
+    have a rule of its own.
     """
     created = [change.key for change in planned.changes if change.action == "add"]
     found = readable_rules(ctl) if created and wants_warnings() else None

@@ -1,5 +1,6 @@
-"""Requests that a command needs only for a hint or a warning. They must neither fail it nor hold it
-up.
+"""Requests that a command needs only for a hint or a warning.
+
+They must neither fail it nor hold it up.
 """
 
 from __future__ import annotations
@@ -18,8 +19,7 @@ _Result = TypeVar("_Result")
 
 
 def hint_timeout_s(ctl: Invocation) -> float:
-    """Return the timeout for a hint's next request, which counts within the command's
-    ``--timeout``.
+    """Return the timeout for a hint's next request, which is part of the command's ``--timeout``.
 
     Use ``OptionalRequests`` instead for a warning of lost data, and after a question or other long
     work, when no time may be left.

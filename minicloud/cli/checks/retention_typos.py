@@ -55,8 +55,10 @@ def months_warning(typed: str, age_s: float, current: HistoryRule) -> str:
 
 
 def slash_warning(ctl: Invocation, prefix: str, spared: Sequence[str] = ()) -> str:
-    """Return a warning if ``api/`` exists, and the prefix ``api`` also matches other names, such
-    as ``api-v2/``. Otherwise, return ``""``. Keys with a prefix in ``spared`` do not count.
+    """Return a warning if ``api/`` exists, and the prefix ``api`` also matches other names.
+
+    An example of such a name is ``api-v2/``. Keys with a prefix in ``spared`` do not count. Return
+    ``""`` if there is nothing to warn of.
     """
     if not prefix or prefix.endswith("/"):
         return ""

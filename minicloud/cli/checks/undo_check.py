@@ -93,8 +93,10 @@ def warn_unless_undoable(ctl: Invocation, revisions: Sequence[int], *, has_warne
 
 
 def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
-    """Wait until the history has ``revision``, and is within its limit. Return the size that was
-    last seen, or None. This reads a node's status, because a limited token may not read the rules.
+    """Wait until the history has ``revision``, and is within its limit.
+
+    Return the size that was last seen, or None. This reads a node's status, because a limited token
+    may not read the rules.
     """
     from minicloud.client.api.cluster import node_status
 
@@ -131,8 +133,9 @@ def _unknown_keys(undo: RewriteResult) -> list[str]:
 
 
 def _is_overflow(undo: RewriteResult, usage: _Usage, found: HistoryRules | None, first_revision: int) -> bool:
-    """Return whether an undo lacks values for want of room, and not only because of a rule that
-    keeps nothing. In a dry run, both look alike.
+    """Return whether an undo lacks values because the history has no room for them.
+
+    Return False if the only cause is a rule that keeps nothing. In a dry run, both look alike.
     """
     has_large_values = any(change.omitted for change in undo.changes)
     average_bytes = usage.used_bytes // max(undo.written, 1) if has_large_values else 0

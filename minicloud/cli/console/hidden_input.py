@@ -17,16 +17,19 @@ from minicloud.cli.display import output
 from minicloud.common.text import printable
 
 PASTE_PAUSE_S = 0.5
-"""After the first line, we keep reading until nothing has arrived for this long. Over a network,
-the lines of one paste can arrive tens of milliseconds apart.
+"""A paste has ended once nothing has arrived for this long after its first line.
+
+Over a network, the lines of one paste can arrive tens of milliseconds apart.
 """
 
 _LINUX_LINE_BYTES = 4095
 """A Linux terminal silently cuts a longer line to this length."""
 
 _CONTROL_CHARACTER = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
-"""Any control character except the tab. A hidden prompt receives these from keys that it does not
-handle. For example, Ctrl+V types 0x16 in a terminal that does not paste with that key.
+"""Any control character except the tab.
+
+A hidden prompt receives these from keys that it does not handle. For example, Ctrl+V types 0x16 in
+a terminal that does not paste with that key.
 """
 
 

@@ -44,8 +44,7 @@ def has_lost_quotes(value: str) -> bool:
 
 
 def _has_inner_quotes(raw: str) -> bool:
-    """Return whether a raw argument has quotes that neither enclose it nor stand for a literal
-    quote.
+    """Return whether a raw argument has quotes that neither enclose it nor mean a literal quote.
 
     Three quotes in a row stand for one. So do two, if the argument is enclosed in quotes.
     """

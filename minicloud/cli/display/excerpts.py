@@ -13,8 +13,9 @@ _GAP = "..."
 
 
 def excerpt(value: bytes, wanted: str) -> str:
-    """Return one line around the first match, ignoring case. Without a match, return the value's
-    beginning.
+    """Return one line around the first match, ignoring case.
+
+    Without a match, return the value's beginning.
     """
     limit = MAX_EXCERPT_CHARACTERS
     text = value.decode("utf-8", "surrogateescape")

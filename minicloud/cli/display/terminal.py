@@ -11,16 +11,15 @@ DEFAULT_WIDTH = 80
 
 
 def has_colors(stream: TextIO) -> bool:
-    """Return whether stdout or stderr is a terminal that shows colours, and the user has not turned
-    them off.
+    """Return whether stdout or stderr is a terminal that shows colours.
+
+    Return False if the user has turned colours off.
     """
     return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 
 def width(stream: TextIO) -> int | None:
-    """Return the width of the stream's terminal in columns, or None if the stream is not a
-    terminal.
-    """
+    """Return the width of the stream's terminal in columns, or None if it is not a terminal."""
     if not stream.isatty():
         return None
     with suppress(ValueError):

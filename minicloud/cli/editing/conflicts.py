@@ -16,9 +16,7 @@ from minicloud.cli.reactor_thread import each, wait
 
 
 def hint_at_changed_value(ctl: Invocation, file: DraftFile, hiding: Sequence[str]) -> str:
-    """Tell the user of a colleague's write, and let the suggested ``put`` replace only
-    that write.
-    """
+    """Tell the user of a colleague's write, and suggest a ``put`` that replaces only that write."""
     from minicloud.client import ClientError
 
     (key,) = file.draft.values

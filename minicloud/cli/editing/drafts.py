@@ -69,8 +69,9 @@ class Draft(ABC):
         return {name: self.revisions.get(name, 0) for name in (*changes.values, *changes.deleted)}
 
     def variable_warnings(self, changes: Changes) -> list[str]:
-        """Return a warning for each variable to which a new key gives a second name, such as
-        ``DB_HOST`` beside ``db/host``.
+        """Return a warning for each variable to which a new key gives a second name.
+
+        An example is ``DB_HOST`` beside ``db/host``.
         """
         added = {self.prefix + name for name in changes.values if name not in self.revisions}
         staying = {self.prefix + name for name in self.revisions.keys() - changes.deleted}

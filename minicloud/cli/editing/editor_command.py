@@ -132,8 +132,9 @@ def _name(words: list[str]) -> str:
 
 
 def _needs_shell(line: str, first_word: str) -> bool:
-    """A shell is the last resort, because it would alter arguments such as sed's
-    ``s/a/pa$word/``.
+    """Return whether the editor's command line must be run by a shell.
+
+    A shell is the last resort, because it would alter arguments such as sed's ``s/a/pa$word/``.
     """
     if sys.platform == "win32" or shutil.which(first_word):
         return False

@@ -37,8 +37,9 @@ def keep_good_backup(new_file: str, old_file: str) -> None:
 
 
 def _has_permanent_key(file: str) -> bool:
-    """Read up to the first permanent key. The checksum is ignored: a damaged backup is better than
-    none. Raises OSError and BadInput.
+    """Read up to the first permanent key.
+
+    The checksum is ignored: a damaged backup is better than none. Raises OSError and BadInput.
     """
     with open(file, "rb") as stream:
         return any(_is_permanent_key(line) for batch in TextFile(stream).batches() for line in batch)

@@ -16,8 +16,9 @@ _encode = msgspec.json.Encoder().encode
 
 
 class PreparedImport:
-    """The lines to send. They are kept in a temporary file, because there may be gigabytes
-    of them.
+    """The lines to send.
+
+    They are kept in a temporary file, because there may be gigabytes of them.
     """
 
     def __init__(self, lines: IO[bytes]) -> None:
@@ -31,16 +32,15 @@ class PreparedImport:
         self.largest = ImportedKey("", b"")
         """The entry with the longest value."""
         self._origins = array("Q")
-        """For each prepared line, the number of its line in the user's file, or 0 if that is
-        unknown.
-        """
+        """For each prepared line, its line number in the user's file, or 0 if that is unknown."""
 
     def __len__(self) -> int:
         return len(self._origins)
 
     def add(self, entries: Entries, only: Sequence[str], prefix: str, show: Callable[[], object]) -> None:
-        """Add the keys that begin with one of the prefixes in ``only``, or all keys if ``only`` is
-        empty. Put ``prefix`` before each key. Raises BadInput and OSError.
+        """Add the keys that begin with a prefix in ``only``, or all keys if ``only`` is empty.
+
+        Put ``prefix`` before each key. Raises BadInput and OSError.
         """
         selected = tuple(only) or ("",)
         for count, (line, entry) in enumerate(entries):
@@ -76,8 +76,9 @@ class PreparedImport:
 
 
 def _line(key: str, value: bytes, ttl_ms: int, flags: int) -> bytes:
-    """Return the line of an export for a key. If the key has no flags, the line uses only fields
-    that every release accepts.
+    """Return the line of an export for a key.
+
+    If the key has no flags, the line uses only fields that every release accepts.
     """
     fields: dict[str, Any] = {"key": key}
     if flags:

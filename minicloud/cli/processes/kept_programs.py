@@ -87,8 +87,9 @@ class KeptProgram:
         keeper.signal_group(self.pid, number)
 
     def signal_all(self, number: int, *, skips_group: bool = False) -> None:
-        """Send a signal to the program and all its descendants. With ``skips_group``, leave out the
-        members of the program's process group.
+        """Send a signal to the program and all its descendants.
+
+        With ``skips_group``, leave out the members of the program's process group.
         """
         keeper.signal_tree(self._keeper.pid, self.pid, number, skips_group=skips_group)
 

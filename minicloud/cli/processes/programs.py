@@ -202,8 +202,10 @@ if sys.platform == "win32":
             return bool(counts.active_processes)
 
         def end(self, force: bool = False) -> None:
-            """Kill the program and its children. ``force`` makes no difference, because Windows has
-            no signal that asks a process to exit.
+            """Kill the program and its children.
+
+            ``force`` makes no difference, because Windows has no signal that asks a process to
+            exit.
             """
             self.kill()
 
@@ -268,8 +270,6 @@ else:
                 signal_group(self.process.pid, signal.SIGKILL if force else signal.SIGTERM)
 
         def release(self) -> None:
-            """Stop the watchdog, so that any remaining processes keep running after cloudctl
-            exits.
-            """
+            """Stop the watchdog, so that remaining processes keep running after cloudctl exits."""
             with self._watchdog:  # closes the pipe, and waits
                 self._watchdog.kill()

@@ -1,5 +1,6 @@
-"""Replaces the cloudctl process with another program, as ``exec`` does. The program takes over
-cloudctl's terminal, receives its signals, and determines the exit status.
+"""Replaces the cloudctl process with another program, as ``exec`` does.
+
+The program takes over cloudctl's terminal, receives its signals, and determines the exit status.
 """
 
 from __future__ import annotations

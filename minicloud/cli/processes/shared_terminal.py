@@ -81,8 +81,9 @@ class SharedTerminal:
             self._ask_for_fg_once()
 
     def has_sent_ctrl_c(self) -> bool:
-        """Return whether the job's group received SIGINT. Call this only after the job
-        has ended.
+        """Return whether the job's group received SIGINT.
+
+        Call this only after the job has ended.
         """
         return self._sentinel.was_interrupted()
 
@@ -103,8 +104,9 @@ class SharedTerminal:
             output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
 
     def _may_give_to_job(self) -> bool:
-        """Return whether we may hand the terminal to the job. We may not while cloudctl runs in the
-        background, because the shell owns the terminal then.
+        """Return whether we may hand the terminal to the job.
+
+        We may not while cloudctl runs in the background, because the shell owns the terminal then.
         """
         return self._foreground() in (os.getpgrp(), self._job_group)
 

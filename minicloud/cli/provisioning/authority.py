@@ -23,9 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 CA_LIFETIME = timedelta(days=3653)
 
 BACKDATED = timedelta(hours=1)
-"""A certificate's validity begins this long before its creation, in case another machine's clock is
-behind.
-"""
+"""A certificate is valid from this long before its creation, in case another clock is behind."""
 
 FOR_HTTPS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 FOR_PEERS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
@@ -51,8 +49,9 @@ class Authority:
 
     @classmethod
     def create(cls, now: datetime) -> Authority:
-        """Return a new CA. Its name is unique, so that one file can hold the CAs of several
-        clusters.
+        """Return a new CA.
+
+        Its name is unique, so that one file can hold the CAs of several clusters.
         """
         key = new_key()
         name = f"minicloud CA {secrets.token_hex(4)}"
@@ -62,8 +61,9 @@ class Authority:
 
     @classmethod
     def load(cls, certificate: x509.Certificate, key_pem: bytes) -> Authority:
-        """Return the CA with this key. Raises ValueError, or TypeError for a key with
-        a passphrase.
+        """Return the CA with this key.
+
+        Raises ValueError, or TypeError for a key with a passphrase.
         """
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
@@ -122,8 +122,9 @@ def host_name(host: str) -> x509.GeneralName:
 
 
 def fits_in_certificate(host: str) -> bool:
-    """Return whether clients accept this host name in a certificate. Twisted applies the same check
-    when it connects.
+    """Return whether clients accept this host name in a certificate.
+
+    Twisted applies the same check when it connects.
     """
     try:
         return host.isascii() and not idna.encode(host).endswith(b".")
@@ -132,8 +133,9 @@ def fits_in_certificate(host: str) -> bool:
 
 
 def names_in(certificate: x509.Certificate) -> list[x509.GeneralName]:
-    """Return the hosts or the node for which a certificate is valid. Raises
-    x509.ExtensionNotFound.
+    """Return the hosts or the node for which a certificate is valid.
+
+    Raises x509.ExtensionNotFound.
     """
     return list(certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
 

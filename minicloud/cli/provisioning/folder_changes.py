@@ -52,8 +52,9 @@ _NOT_FINISHED = "The change is not finished: remove the cause, and run the same 
 
 @define
 class FolderChange:
-    """What one run of ``init`` changes. All paths are relative to the cluster's folder,
-    with ``/``.
+    """What one run of ``init`` changes.
+
+    All paths are relative to the cluster's folder, with ``/``.
     """
 
     new_folders: dict[str, dict[str, bytes]] = Factory(dict)
@@ -76,8 +77,9 @@ class FolderChange:
 
 
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
-    """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and
-    click.ClickException.
+    """Make the change that ``plan`` returns, and return the lines to show.
+
+    Raises OSError and click.ClickException.
 
     ``request`` identifies the user's arguments. If an interrupted run had the same arguments, that
     run is finished, and ``plan`` is not called.
@@ -155,8 +157,9 @@ def _finish_own(folder: Path, staging: Path) -> None:
 
 
 def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
-    """Carry out the remaining steps of a plan, and delete the staging folder. Return the plan's
-    request and messages. Both are empty if the staging folder has no plan.
+    """Carry out the remaining steps of a plan, and delete the staging folder.
+
+    Return the plan's request and messages. Both are empty if the staging folder has no plan.
     """
     plan_file = staging / _PLAN
     if not plan_file.exists():
@@ -189,8 +192,9 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
 
 
 def _discard(folder: Path) -> None:
-    """Delete a staging folder, as far as possible. If somebody has started a node in it, that
-    node's ``data`` stays.
+    """Delete a staging folder, as far as possible.
+
+    If somebody has started a node in it, that node's ``data`` stays.
     """
     with suppress(OSError):
         for each in folder.iterdir():
@@ -209,8 +213,9 @@ def _rename(old: Path, new: Path) -> Path:
 
 
 def _write(path: Path, content: bytes) -> None:
-    """Write a file that only its owner can read. Certificates are public, so they are made readable
-    by everyone.
+    """Write a file that only its owner can read.
+
+    Certificates are public, so they are made readable by everyone.
     """
     with open_output(str(path)) as file:
         file.write(content)

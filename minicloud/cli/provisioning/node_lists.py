@@ -1,5 +1,7 @@
-"""Computes the settings and files that list a cluster's nodes: each node's ``join_url`` and
-``bootstrap_expect``, and the client's servers. What the user has added to them stays.
+"""Computes the settings and files that list a cluster's nodes.
+
+These are each node's ``join_url`` and ``bootstrap_expect``, and the client's servers. What the user
+has added to them stays.
 """
 
 from __future__ import annotations
@@ -77,8 +79,9 @@ class NodeLists:
 
 
 def _load_balancers(folders: Sequence[NodeFolder], nodes: Sequence[NodeAt]) -> set[str]:
-    """Return the aliases that are not the host of any node, before or after the change. We assume
-    that they belong to load balancers.
+    """Return the aliases that are not the host of any node, before or after the change.
+
+    We assume that they belong to load balancers.
     """
     aliases: set[str] = set()
     for folder in folders:
@@ -106,8 +109,9 @@ def _own_urls(folder: NodeFolder) -> Iterator[str]:
 
 
 def _certified_hosts(folder: NodeFolder) -> list[str]:
-    """Return the hosts in a node's certificate, or an empty list if it cannot be read. A damaged
-    certificate must not prevent a change that does not need it.
+    """Return the hosts in a node's certificate, or an empty list if it cannot be read.
+
+    A damaged certificate must not prevent a change that does not need it.
     """
     try:
         return folder.certified_hosts()

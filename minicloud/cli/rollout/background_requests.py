@@ -19,8 +19,9 @@ _Content = TypeVar("_Content")
 
 
 class Trouble:
-    """Logs one warning for a series of failed requests, instead of one for each failure. A
-    successful request ends the series.
+    """Logs one warning for a series of failed requests, instead of one for each failure.
+
+    A successful request ends the series.
     """
 
     def __init__(self, description: str) -> None:

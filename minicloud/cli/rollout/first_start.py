@@ -47,8 +47,9 @@ def plan_first_start(
     passed_elsewhere: Sequence[SettingsVersion],
     others: Others,
 ) -> FirstStart:
-    """Apply the rules in the module docstring. ``passed_elsewhere`` are the settings from the
-    history, the latest first.
+    """Apply the rules in the module docstring.
+
+    ``passed_elsewhere`` are the settings from the history, the latest first.
     """
     has_passed = others.have_passed or newest == cached or newest in passed_elsewhere
     from_history = next((settings for settings in passed_elsewhere if settings != newest), None)

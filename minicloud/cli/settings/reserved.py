@@ -50,8 +50,9 @@ _LONGEST_PATTERN = max(map(len, _EFFECTS))
 
 
 def effect_of(name: str) -> str:
-    """Return what a reserved variable controls, such as "which code runs". Return ``""`` if the
-    variable is not reserved.
+    """Return what a reserved variable controls, such as "which code runs".
+
+    Return ``""`` if the variable is not reserved.
 
     The comparison ignores case, as Windows does.
     """

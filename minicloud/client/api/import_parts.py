@@ -15,8 +15,9 @@ from minicloud.client.results import ImportResult
 from minicloud.parsing.text import encoding_of
 
 MAX_PART_BYTES = 1_000_000
-"""The maximum size of one request, unless a single line is longer. By default, nginx refuses a body
-of more than 1 MiB.
+"""The maximum size of one request, unless a single line is longer.
+
+By default, nginx refuses a body of more than 1 MiB.
 """
 
 

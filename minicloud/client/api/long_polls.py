@@ -15,8 +15,10 @@ from minicloud.client.transports.interface import NodeResponse
 from minicloud.common.durations import format_ttl
 
 FIRST_POLL_S = 0.1
-"""How long the first request waits, in seconds. Its purpose is to find a live node and to learn the
-key's revision. Later requests pass that revision, so no change is missed between two requests.
+"""How long the first request waits, in seconds.
+
+Its purpose is to find a live node and to learn the key's revision. Later requests pass that
+revision, so no change is missed between two requests.
 """
 
 POLL_S = 5.0

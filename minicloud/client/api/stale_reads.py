@@ -27,13 +27,15 @@ class StaleReads:
     restarted_servers: set[str] = field(factory=set)
     """The servers that have answered without having heard from a leader."""
     logs: bool = True
-    """Whether to log a warning, once for each such server. ``cloudctl`` turns this off, and prints
-    its own warning.
+    """Whether to log a warning, once for each such server.
+
+    ``cloudctl`` turns this off, and prints its own warning.
     """
 
     def check(self, request: ClientRequest, response: NodeResponse) -> None:
-        """Record the server, and warn, if this is a stale read from a node without
-        leader contact.
+        """Warn if this is a stale read from a node without leader contact.
+
+        In that case, also record the server.
         """
         if response.status >= 400 or not _STALE_FLAG.search(request.target):
             return

@@ -23,8 +23,9 @@ _open_sockets: dict[int, os.stat_result] = {}
 """The identity of each open socket, by its file descriptor."""
 
 _stopped_threads: list[threading.Event] = []
-"""What the parent's threads wait for in a child. Otherwise, the garbage collector would
-end them.
+"""What the parent's threads wait for in a child.
+
+Otherwise, the garbage collector would end them.
 """
 
 

@@ -23,8 +23,10 @@ from typing import Any, TypeVar, cast
 _Method = TypeVar("_Method", bound=Callable[..., None])
 
 _WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")
-"""The bytecode with which a ``with`` statement looks up ``__exit__``: up to Python 3.13, and from
-3.14 on. If a later Python has another, no statement is tracked, and no lock is released early.
+"""The bytecode with which a ``with`` statement looks up ``__exit__``.
+
+The first is for Python up to 3.13, and the second for 3.14 and later. If a later Python has
+another, no statement is tracked, and no lock is released early.
 """
 
 

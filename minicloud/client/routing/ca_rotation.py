@@ -25,8 +25,9 @@ LOOK_S = 5.0
 """The time between two reads of the CA file, in seconds."""
 
 LONGEST_BACKOFF_S = 600.0
-"""The longest time between two handshakes for the same file, in seconds. They keep failing until
-the operator has replaced the nodes' certificates, which may take days.
+"""The longest time between two handshakes for the same file, in seconds.
+
+They keep failing until the operator has replaced the nodes' certificates, which may take days.
 """
 
 

@@ -38,8 +38,9 @@ def can_make_final(request: ClientRequest) -> bool:
 
 
 def finalizing_request(refused: ClientRequest) -> ClientRequest:
-    """Return the empty transaction for a refused write. It needs the same token, to which the
-    Idempotency-Key belongs.
+    """Return the empty transaction for a refused write.
+
+    It needs the same token, to which the Idempotency-Key belongs.
     """
     empty = write_request("POST", "/txn", JSON_HEADERS, b"{}")
     return evolve(empty, idempotency_key=refused.idempotency_key, token=refused.token)

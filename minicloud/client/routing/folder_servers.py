@@ -31,8 +31,10 @@ from minicloud.client.transports.interface import Signal, Transport
 from minicloud.client_config.connection import is_https
 
 SETTLE_S = 2.0
-"""The least time between two reads of the folder, in seconds. It is long enough to copy three
-files, and short enough for a lock with a ttl of 10 s to be renewed at a new server.
+"""The least time between two reads of the folder, in seconds.
+
+It is long enough to copy three files, and short enough for a lock with a ttl of 10 s to be renewed
+at a new server.
 """
 
 HANDSHAKES_S = 3 * READ_TIMEOUT_S
@@ -55,8 +57,10 @@ class FolderServers:
     """None if the servers were given explicitly. They then never change."""
     _next_read_at: float = -inf
     _checking_until: float = -inf
-    """When the check of a new list ends at the latest. A flag would stay set for ever in a forked
-    child, which does not inherit the thread that clears it.
+    """When the check of a new list ends at the latest.
+
+    A flag would stay set for ever in a forked child, which does not inherit the thread that clears
+    it.
     """
     _checked: Signal = field(factory=Signal)
     _failed: set[str] = field(factory=set)

@@ -25,8 +25,9 @@ from minicloud.client.transports.interface import BodyStream, Outcome, Signal, T
 
 @define
 class HedgedRequest:
-    """One request that may be in progress on several connections at once. ``send`` makes one
-    attempt.
+    """One request that may be in progress on several connections at once.
+
+    ``send`` makes one attempt.
     """
 
     _transport: Transport
@@ -90,8 +91,9 @@ class HedgedRequest:
             self._end(server)
 
     async def _ask_others(self, servers: Sequence[str]) -> None:
-        """Try the other servers in turn. Ignore their failures: the first server may
-        still succeed.
+        """Try the other servers in turn.
+
+        Ignore their failures: the first server may still succeed.
         """
         for server in servers:
             if self.is_over():

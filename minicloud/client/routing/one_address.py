@@ -52,8 +52,9 @@ _CONNECT_MARGIN_S = 0.1
 
 @define
 class _Attempts:
-    """Counts the concurrent attempts of a request. A write has clearly failed only if all were
-    refused.
+    """Counts the concurrent attempts of a request.
+
+    A write has clearly failed only if all were refused.
     """
 
     begun: int = 1
@@ -102,9 +103,7 @@ class PatientRetries:
         return self._sender.read_timeout_s(server, request, left_s) == inf
 
     async def send(self, server: str, request: ClientRequest, call: Call, deadline: float) -> Outcome:
-        """Return the outcome of the attempt, or the response to a repetition if that
-        comes first.
-        """
+        """Return the attempt's outcome, or the response to a repetition if that comes first."""
         limits = call.limits
         third_s = (limits.deadline - limits.started_at - request.delay_s) / 3
         interval_s = min(request.read_timeout_s or READ_TIMEOUT_S, third_s if third_s > 0 else inf)

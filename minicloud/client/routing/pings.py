@@ -30,8 +30,9 @@ from minicloud.client.routing.timeouts import READ_TIMEOUT_S, SHORTEST_RETRY_S
 from minicloud.client.transports.interface import Outcome, Signal, Transport
 
 PING = ClientRequest("GET", "/raft/ping", waits=True)
-"""A request that succeeds if the node and its leader are alive. A node before 0.6 responds with
-404, which proves at least that the node itself is alive.
+"""A request that succeeds if the node and its leader are alive.
+
+A node before 0.6 responds with 404, which proves at least that the node itself is alive.
 """
 
 
@@ -46,8 +47,9 @@ class Pings:
     _patient: PatientRetries
 
     async def send(self, server: str, call: Call, until: float = inf) -> Outcome:
-        """Send the call's request to a server, with the pings that it needs. ``until``: an earlier
-        deadline.
+        """Send the call's request to a server, with the pings that it needs.
+
+        ``until``: an earlier deadline.
         """
         request = call.request
         if not needs_ping(call):

@@ -21,8 +21,9 @@ from minicloud.common.system.private_files import replace_private
 _FORMAT = "minicloud-settings-cache"
 
 _BEGINNING = b'{"format":"%b"' % _FORMAT.encode()
-"""Every cache file begins with these bytes, even a damaged one. We never overwrite a file that
-begins differently, because it may be one of the user's own files.
+"""Every cache file begins with these bytes, even a damaged one.
+
+We never overwrite a file that begins differently, because it may be one of the user's own files.
 """
 
 ADVICE = "Give another file, or delete this one."
@@ -53,15 +54,18 @@ class SettingsCache:
         self._log = log
         self._prefixes = prefixes
         self.mismatch = ""
-        """Set if the file is for other prefixes or servers. It is not used, and ``save`` replaces
-        it.
+        """Set if the file is for other prefixes or servers.
+
+        It is not used, and ``save`` replaces it.
         """
         self._servers = parse_servers(servers)
         self.state: PrefixState | None = None
         """The contents of the file at the start. If this is None, ``why_empty`` has the reason."""
         self.is_readable = True
-        """Whether the file could be read. An unreadable file is never overwritten, because it may
-        belong to another user, or may not be a cache file.
+        """Whether the file could be read.
+
+        An unreadable file is never overwritten, because it may belong to another user, or may not
+        be a cache file.
         """
         self._saved_at = 0.0
         self._contents: _CacheDocument | None = None

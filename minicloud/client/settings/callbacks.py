@@ -39,8 +39,9 @@ class ChangeCallback:
         self._revision = 0
         """The revision of the settings in the last call that has begun."""
         self._delivered: object = None
-        """The settings of the last call that has ended. So a child repeats a call that its fork has
-        interrupted.
+        """The settings of the last call that has ended.
+
+        So a child repeats a call that its fork has interrupted.
         """
 
     @property

@@ -266,8 +266,9 @@ class Follower:
         self._report()
 
     def _retry_refusal(self) -> None:
-        """Try refused keys again if that is due. This needs no request, so it works in
-        an outage.
+        """Try refused keys again if that is due.
+
+        This needs no request, so it works in an outage.
         """
         if self.last_good.status.refusal is None or self._transport.now() - self._tried_at < RETRY_EVERY_S:
             return

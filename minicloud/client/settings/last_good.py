@@ -118,8 +118,9 @@ class LastGoodSettings:
         return child
 
     def take(self, state: PrefixState) -> None:
-        """Accept or refuse the newest keys. Refused keys are tried again, but valid ones
-        are not.
+        """Accept or refuse the newest keys.
+
+        Refused keys are tried again, but valid ones are not.
         """
         old = evolve(self.status, expiry_hints=self._expiry_hints_for(state))
         _log_new_hints(self.status, old)
@@ -266,9 +267,7 @@ def _is_same(old: PrefixState | None, new: PrefixState) -> bool:
 
 
 def _has_changed_since(old: PrefixState, new: PrefixState) -> bool:
-    """Return whether the keys have changed, even if a later change has brought their
-    values back.
-    """
+    """Return whether the keys have changed, even if a later change brought their values back."""
     return old.values != new.values or new.written_at > old.revision
 
 

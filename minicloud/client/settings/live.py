@@ -37,8 +37,9 @@ _log = logging.getLogger("minicloud")
 
 
 class _LiveSettings(ABC, Generic[T]):
-    """The base class of all live settings. See :meth:`SettingsMethods.settings` for
-    the arguments.
+    """The base class of all live settings.
+
+    See :meth:`SettingsMethods.settings` for the arguments.
     """
 
     _is_blocking: ClassVar[bool]
@@ -71,8 +72,9 @@ class _LiveSettings(ABC, Generic[T]):
             self._callback = ChangeCallback(on_change, self._transport, is_blocking=self._is_blocking)
 
         self._newest_follower: Follower | None = None
-        """None until the start. In a forked child, the parent's until the child uses
-        the settings.
+        """The newest follower, or None until the start.
+
+        In a forked child, it is the parent's until the child uses the settings.
         """
         self._followers_of_children: dict[tuple[Follower, int], Follower] = {}
         self._last_seen: T | None = None
@@ -332,8 +334,9 @@ class Settings(_LiveSettings[T]):
 
 
 class AsyncSettings(_LiveSettings[T]):
-    """Typed settings that follow the cluster. Use them in ``async with``, or call
-    ``await start()``.
+    """Typed settings that follow the cluster.
+
+    Use them in ``async with``, or call ``await start()``.
 
     ``close``, ``wait`` and ``sync`` are coroutines, too. See :meth:`Client.settings`.
     """
@@ -373,8 +376,9 @@ class AsyncSettings(_LiveSettings[T]):
 
 
 class SettingsMethods(KeyMethods):
-    """Adds ``settings`` to a client. It is not in ``api``, because this package builds on
-    that one.
+    """Adds ``settings`` to a client.
+
+    It is not in ``api``, because this package builds on that one.
     """
 
     @names_its_keywords

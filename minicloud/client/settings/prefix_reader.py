@@ -37,8 +37,10 @@ from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal
 
 MAX_PREFIX_BYTES = 8 * 1024 * 1024
-"""The limit on the total size of the keys and values of one prefix. They are meant to be passed to
-a program as environment variables, for which operating systems allow less than this.
+"""The limit on the total size of the keys and values of one prefix.
+
+They are meant to be passed to a program as environment variables, for which operating systems allow
+less than this.
 """
 
 MAX_ATTEMPTS = 3
@@ -93,8 +95,9 @@ class PermanentKeys:
     temporary_keys: set[str] = field(factory=set)
 
     def take(self, news: Item | WatchEvent) -> bool:
-        """Apply a listed key or a watch event to ``values``. Return whether ``values``
-        has changed.
+        """Apply a listed key or a watch event to ``values``.
+
+        Return whether ``values`` has changed.
         """
         is_temporary = any(news.document.get(name) for name in ("expires_in", "lease", "lock"))
         if news.value is not None and is_temporary:
@@ -259,9 +262,7 @@ def _state_of(found: Mapping[str, PermanentKeys], revision: int) -> PrefixState:
 
 
 async def _follow(watch: ResumingWatch, values: Mapping[str, bytes], burst: _Burst) -> None:
-    """Record in ``burst`` each event that changes ``values``, until the watch is closed
-    or fails.
-    """
+    """Record in ``burst`` each event that changes ``values``, until the watch closes or fails."""
     keys = PermanentKeys(dict(values))
     watch.on_trouble = burst.note_trouble
     try:

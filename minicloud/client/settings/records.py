@@ -29,16 +29,19 @@ if TYPE_CHECKING:
     from minicloud.client.results import Item
 
 RECORD_TTL_S = 60.0
-"""The TTL of a record. It is longer than a service manager needs to restart ``cloudctl``, so the
-old record is still there when the new one appears.
+"""The TTL of a record.
+
+It is longer than a service manager needs to restart ``cloudctl``, so the old record is still there
+when the new one appears.
 """
 
 RECORD_EVERY_S = 10.0
 """How often an instance writes its record while nothing changes."""
 
 MAX_RECORD_NAMES = 50
-"""The maximum number of names in each list of a record. The limit keeps the listing of a large
-service small.
+"""The maximum number of names in each list of a record.
+
+The limit keeps the listing of a large service small.
 """
 
 MAX_REASON_CHARACTERS = 500
@@ -95,14 +98,18 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     checked_revision: _Number
     """The cluster's revision when the instance last confirmed that it had missed no change."""
     lacks: tuple[str, ...] = ()
-    """The names of the variables that differ between the running and the newest settings. The list
-    is cut after MAX_RECORD_NAMES."""
+    """The names of the variables that differ between the running and the newest settings.
+
+    The list is cut after MAX_RECORD_NAMES.
+    """
     lacks_count: _Number = 0
     """How many variables differ in all."""
     has_failed: bool = False
-    """True if the newest settings have failed their trial here, are invalid, or run in a process
-    that is unhealthy. It becomes true as soon as the trial fails, even before the process with the
-    earlier settings has passed.
+    """Whether the newest settings have failed here.
+
+    That is so if they have failed their trial, are invalid, or run in a process that is unhealthy.
+    This field becomes true as soon as the trial fails, even before the process with the earlier
+    settings has passed.
     """
     reason: str = ""
     """Why the settings have failed, or why the instance waits, is down or has stopped."""
@@ -111,8 +118,9 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     newest_id: str = ""
     """The ``PrefixState.id`` of the newest settings."""
     passed_id: str = ""
-    """The ``PrefixState.id`` of the last settings that have passed a trial. Empty if none are
-    known.
+    """The ``PrefixState.id`` of the last settings that have passed a trial.
+
+    Empty if none are known.
     """
     passed_read_revision: _Number = 0
     """The revision at which a new instance can read those settings from the history."""
@@ -120,19 +128,23 @@ class InstanceRecord(msgspec.Struct, frozen=True, kw_only=True):
     # Only a Python program with ``settings(service=)`` fills the following fields.
 
     warning: str = ""
-    """What may be wrong even if the settings are accepted, such as a misspelt name or an error in
-    ``on_change``. Several warnings are joined with "; ". ``reason`` has this text, too, because
-    older readers do not know this field.
+    """What may be wrong even if the settings are accepted.
+
+    Examples are a misspelt name and an error in ``on_change``. Several warnings are joined with ";
+    ". ``reason`` has this text, too, because older readers do not know this field.
     """
     refused_keys: tuple[str, ...] = ()
-    """The full names of the keys that the refusal blames, cut after MAX_RECORD_NAMES. A required
-    key may be listed because it is missing. The list is empty if no particular key is to blame.
+    """The full names of the keys that the refusal blames, cut after MAX_RECORD_NAMES.
+
+    A required key may be listed because it is missing. The list is empty if no particular key is to
+    blame.
     """
     refused_reasons: tuple[str, ...] = ()
     """What is wrong with each of ``refused_keys``, in the same order, such as "expected int"."""
     unknown_keys: tuple[str, ...] = ()
-    """The full names of the keys that no field takes, cut after MAX_RECORD_NAMES. Keys that
-    resemble a field come first, and then those that have changed last.
+    """The full names of the keys that no field takes, cut after MAX_RECORD_NAMES.
+
+    Keys that resemble a field come first, and then those that have changed last.
     """
 
 

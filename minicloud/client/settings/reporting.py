@@ -27,8 +27,9 @@ from minicloud.client.transports.interface import Signal
 from minicloud.common.services import lock_of
 
 LEAVING_S = READ_TIMEOUT_S + 1.0
-"""How long closing waits for the record's deletion. That is enough to give up on one
-silent server.
+"""How long closing waits for the record's deletion.
+
+That is enough to give up on one silent server.
 """
 
 QUICK_FOR_S = 10.0
@@ -114,9 +115,7 @@ class Reporter:
         return record != msgspec.structs.replace(self._record, checked_revision=record.checked_revision)
 
     def start(self) -> None:
-        """Publish the reports until ``leave`` is called, the client is closed, or the program
-        exits.
-        """
+        """Publish reports until ``leave`` is called, the client is closed, or the program exits."""
         self._is_running = True
         self._cancel = self._transport.start(self._run())
         self._transport.add_cleanup(self.leave)

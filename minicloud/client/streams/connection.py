@@ -11,8 +11,9 @@ from minicloud.client.streams.event_parser import EventParser
 from minicloud.client.transports.interface import BodyStream
 
 CLOCK_RATE = 1.01
-"""An upper bound for the speed of this machine's clock, relative to a node's clock. Real clocks
-differ by less than 0.1 %.
+"""An upper bound for the speed of this machine's clock, relative to a node's clock.
+
+Real clocks differ by less than 0.1 %.
 """
 
 
@@ -37,9 +38,7 @@ class WatchConnection:
     is_replaced: bool = False
     """Whether ``replace_connection`` has ended the stream, although nothing is wrong with it."""
     _heartbeat_s: float = 0.0
-    """The timestamp in the last heartbeat that had one, in seconds since the node received the
-    request.
-    """
+    """The last timestamp that a heartbeat had, in seconds since the node received the request."""
     _heartbeat_at: float | None = None
     """When the node sent that heartbeat, converted to this machine's clock."""
 

@@ -1,5 +1,6 @@
-"""Parses server-sent events (the HTML standard, section 9.2), and the comments that nodes put
-between them.
+"""Parses server-sent events, and the comments that nodes put between them.
+
+See the HTML standard, section 9.2.
 """
 
 from __future__ import annotations
@@ -23,16 +24,20 @@ class EventParser:
     """Splits a stream into events."""
 
     last_id: str = ""
-    """The last event id received. A client sends it when it reconnects, to resume from there. A
-    node may also send an id without an event, just to advance that position.
+    """The last event id received.
+
+    A client sends it when it reconnects, to resume from there. A node may also send an id without
+    an event, just to advance that position.
     """
     comments: dict[str, str] = field(factory=dict)
-    """The comments that were completed by the last call of ``feed``. For example, the line
-    ``: compacted: why`` appears as ``{"compacted": "why"}``.
+    """The comments that were completed by the last call of ``feed``.
+
+    For example, the line ``: compacted: why`` appears as ``{"compacted": "why"}``.
     """
     has_fields: bool = False
-    """Whether any line so far had the syntax of server-sent events. If not, the response is
-    probably not an event stream at all.
+    """Whether any line so far had the syntax of server-sent events.
+
+    If not, the response is probably not an event stream at all.
     """
     _rest: bytes = b""
     """The incomplete last line."""

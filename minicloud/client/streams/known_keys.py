@@ -33,16 +33,20 @@ class KnownKeys:
     _missing: dict[str, int] | None = None
     """The known keys that have not appeared in the new listing yet. None outside a listing."""
     _foreign: set[str] = field(factory=set)
-    """The known keys that were reported by a previous cluster. Their revisions cannot be compared,
-    because the same revision may have another value in the new cluster.
+    """The known keys that were reported by a previous cluster.
+
+    Their revisions cannot be compared, because the same revision may have another value in the new
+    cluster.
     """
     _was_synced: bool = False
-    """Whether the first listing has ended. The program gets a ``synced`` event only for the first
-    listing.
+    """Whether the first listing has ended.
+
+    The program gets a ``synced`` event only for the first listing.
     """
     _held: WatchEvent | None = None
-    """The latest event that a repeated listing has produced. It is held back until we know whether
-    it is the last event of that listing.
+    """The latest event that a repeated listing has produced.
+
+    It is held back until we know whether it is the last event of that listing.
     """
 
     def begin_listing(self, cluster_id: str) -> None:

@@ -12,8 +12,9 @@ class WatchPosition:
     last_id: str
     """The id of the last event. Empty if there is none yet."""
     is_listing: bool
-    """Whether a listing of the current keys is in progress, or must be requested on the next
-    connection. The ``synced`` event ends the listing.
+    """Whether a listing of the current keys is in progress, or due on the next connection.
+
+    The ``synced`` event ends the listing.
     """
     cluster_id: str = ""
     """The id of the cluster that the events come from. Empty until a node has reported it."""

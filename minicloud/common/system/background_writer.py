@@ -17,16 +17,19 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 WAIT_S = 0.05
-"""How long the caller waits for a line to be written. The line is usually written within this time,
-so it is not lost even if the process crashes right afterwards.
+"""How long the caller waits for a line to be written.
+
+The line is usually written within this time, so it is not lost even if the process crashes right
+afterwards.
 """
 
 EXIT_WAIT_S = 2.0
 """How long an ending process waits for the remaining lines."""
 
 MAX_WAITING_LINES = 10_000
-"""Limit on the lines that are queued for a slow reader, about 2 MB. Further lines are counted and
-dropped.
+"""Limit on the lines that are queued for a slow reader, about 2 MB.
+
+Further lines are counted and dropped.
 """
 
 
@@ -70,9 +73,7 @@ class BackgroundWriter:
         # Bypass Python's buffer: if our thread held the buffer's lock at exit, Python would abort.
         self._file = getattr(stream.buffer, "raw", stream.buffer)
         self._stream = stream
-        """We keep this reference so that the stream is not garbage collected, which would close the
-        file.
-        """
+        """Keeps the stream from being garbage collected, which would close the file."""
         self._on_dropped = on_dropped
         self._lines: deque[str] = deque()
         """The lines that are not written yet. The thread is writing the first one."""
@@ -82,8 +83,9 @@ class BackgroundWriter:
         _writers.append(self)
 
     def write(self, text: str) -> None:
-        """Queue a line. Wait briefly for it to be written, unless earlier lines are still
-        queued.
+        """Queue a line.
+
+        Wait briefly for it to be written, unless earlier lines are still queued.
         """
         with self._changed:
             if len(self._lines) >= MAX_WAITING_LINES:

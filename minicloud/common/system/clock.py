@@ -29,8 +29,9 @@ monotonic = _find_clock()
 
 
 def make_monotonic(reactor: Any, monotonic: Callable[[], float] = monotonic) -> None:
-    """Replace the reactor's clock with ``monotonic``. Calls that are already scheduled keep their
-    remaining delay.
+    """Replace the reactor's clock with ``monotonic``.
+
+    Calls that are already scheduled keep their remaining delay.
 
     Twisted's reactors use ``time.time`` for delayed calls
     (``twisted.internet.base.ReactorBase.seconds``). If the wall clock were set back, all timers

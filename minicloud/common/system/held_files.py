@@ -16,9 +16,10 @@ BRIEF_WAIT_S = 1.0
 """A wait that is long enough for a virus scanner to read a small file, in seconds."""
 
 LONG_WAIT_S = 60.0 if sys.platform == "win32" else BRIEF_WAIT_S
-"""A wait that is long enough for a sync client or a backup tool, in seconds. Other systems than
-Windows wait only briefly. They report an open file as a PermissionError only in a folder that is
-shared from Windows, so a missing permission is the far more likely cause.
+"""A wait that is long enough for a sync client or a backup tool, in seconds.
+
+Other systems than Windows wait only briefly. They report an open file as a PermissionError only in
+a folder that is shared from Windows, so a missing permission is the far more likely cause.
 """
 
 _FIRST_PAUSE_S = 0.001

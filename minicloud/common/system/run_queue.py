@@ -16,8 +16,9 @@ SCHEDSTAT = "/proc/self/schedstat"
 """The second number in this file is the main thread's total wait, in nanoseconds."""
 
 PRECISION_S = 0.005
-"""A wait up to this long may go unnoticed. That spares most file operations a read of SCHEDSTAT,
-which costs about as much as a small write.
+"""A wait up to this long may go unnoticed.
+
+That spares most file operations a read of SCHEDSTAT, which costs about as much as a small write.
 """
 
 
@@ -31,8 +32,9 @@ class RunQueue:
         self._waited_before_s = 0.0
 
     def open(self, path: str = SCHEDSTAT) -> None:
-        """Begin to measure, if the system allows it. A daemon must call this after it
-        has forked.
+        """Begin to measure, if the system allows it.
+
+        A daemon must call this after it has forked.
         """
         with suppress(OSError):
             self._file = FileIO(path)

@@ -10,15 +10,14 @@ _ONEDRIVE_VARIABLES = ("OneDrive", "OneDriveConsumer", "OneDriveCommercial")
 """On Windows, they name the user's synced folders."""
 
 _USUAL_NAME = re.compile(r"(?P<program>OneDrive|Dropbox)(?:-Personal| - .+| \(.+\))?")
-"""Matches the default names of synced folders. Services, WSL and macOS lack
-OneDrive's variables.
+"""Matches the default names of synced folders.
+
+Services, WSL and macOS lack OneDrive's variables.
 """
 
 
 def sync_risk(folder: Path) -> str:
-    """Return a sentence that says what can happen to the data in ``folder``, or "" if it is not
-    synced.
-    """
+    """Return a sentence on what can happen to the data in ``folder``, or "" if it is not synced."""
     real_folder = Path(os.path.realpath(folder))
     program = _sync_program(real_folder)
     if not program:

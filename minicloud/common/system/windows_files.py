@@ -30,8 +30,9 @@ _WRITE_OWNER = 0x80000
 _OWNER_INFORMATION = 1
 _ACCESS_LIST_INFORMATION = 4
 _MAX_DESCRIPTOR_BYTES = 128 * 1024
-"""The buffer size for a security descriptor. It is ample, because an access list has at most 64
-KiB.
+"""The buffer size for a security descriptor.
+
+It is ample, because an access list has at most 64 KiB.
 """
 _CREATE_NEW = 1
 _FILE_ATTRIBUTE_NORMAL = 0x80
@@ -42,8 +43,9 @@ class _SecurityAttributes(ctypes.Structure):
 
 
 def create_private(path: str) -> int:
-    """Create a file that only this user may open, and return its descriptor for writing. Raises
-    OSError, also if it exists.
+    """Create a file that only this user may open, and return its descriptor for writing.
+
+    Raises OSError, also if it exists.
     """
     # In Windows' SDDL syntax, "P" means that nothing is inherited from the folder, and "A;;FA"
     # grants full access to the user.

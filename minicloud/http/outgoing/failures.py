@@ -35,8 +35,9 @@ _NEVER_SENT = (
     UnsupportedAddressFamily,
     RequestNotSent,
 )
-"""Errors that occur before anything is written to a connection. Twisted wraps all later errors in
-other types, such as ``ResponseFailed``.
+"""Errors that occur before anything is written to a connection.
+
+Twisted wraps all later errors in other types, such as ``ResponseFailed``.
 """
 
 

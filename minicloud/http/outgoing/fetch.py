@@ -10,8 +10,9 @@ import msgspec
 from minicloud.http.outgoing.sender import ClientResponse, RequestFailed, Sender
 
 MAX_DOCUMENT_BYTES = 512 * 1024
-"""The size of the largest document that we accept. The largest real document is ``/events``, which
-has about 130 kB when it is full.
+"""The size of the largest document that we accept.
+
+The largest real document is ``/events``, which has about 130 kB when it is full.
 """
 
 _Document = TypeVar("_Document")
@@ -37,8 +38,9 @@ async def fetch_document(
     node_id: str = "",
     headers: Iterable[tuple[str, str]] = (),
 ) -> _Document:
-    """Return the JSON document at ``url``, or the body as it is if ``kind`` is ``bytes``. Raises
-    RequestFailed.
+    """Return the JSON document at ``url``, or the body as it is if ``kind`` is ``bytes``.
+
+    Raises RequestFailed.
 
     If ``node_id`` is given, the response must come from that member, and must have a
     Content-Length. Without ``node_id``, the URL may lead to a proxy, so a response without a

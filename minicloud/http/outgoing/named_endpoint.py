@@ -19,17 +19,19 @@ from twisted.internet.interfaces import (
 from zope.interface import implementer
 
 NEXT_ADDRESS_AFTER_S: Final = 0.05
-"""Delay before trying a host's next address, in seconds. Twisted waits this long even if the
-previous address refused at once. Its default of 0.3 s would make ``cloudctl`` noticeably slow. RFC
-8305 (section 5) requires at least 10 ms.
+"""Delay before trying a host's next address, in seconds.
+
+Twisted waits this long even if the previous address refused at once. Its default of 0.3 s would
+make ``cloudctl`` noticeably slow. RFC 8305 (section 5) requires at least 10 ms.
 """
 
 
 @implementer(IStreamClientEndpoint)
 @frozen
 class NamedHostEndpoint:
-    """Connects to a host name, with one timeout for the lookup and the connection. Twisted's own
-    timeout starts after the lookup.
+    """Connects to a host name, with one timeout for the lookup and the connection.
+
+    Twisted's own timeout starts after the lookup.
 
     If cancelled during the lookup, it fails with ConnectingCancelledError. Twisted would report an
     unknown host.
@@ -81,9 +83,7 @@ class _FixedNameReactor:
 
 
 def host_endpoint(reactor: Any, host: str, port: int, timeout_s: float) -> HostnameEndpoint:
-    """Return the endpoint for a host name that ``minicloud.common.addresses`` has already
-    validated.
-    """
+    """Return the endpoint for a host name that ``minicloud.common.addresses`` has validated."""
     return HostnameEndpoint(
         _FixedNameReactor(reactor, host),
         host.replace("_", "-"),

@@ -9,8 +9,10 @@ from typing import Any
 
 _SIO_TCP_INITIAL_RTO = 0x98000011
 _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
-"""Tells Windows not to resend a SYN. This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps
-the default round-trip time, and 0xFE is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``.
+"""Tells Windows not to resend a SYN.
+
+This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps the default round-trip time, and 0xFE
+is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``.
 """
 
 

@@ -17,9 +17,12 @@ from minicloud.kv.history.versions import CLOCK_TOLERANCE_MS, DroppedRepeats, Re
 from minicloud.kv.store import Store
 
 SETTLED_MS = 3600 * 1000
-"""A stamp in the future may mean that the leader's clock is behind. If the stamp is still in the
+"""How long a stamp may lie in the future before we blame the stamp.
+
+A stamp in the future may mean that the leader's clock is behind. If the stamp is still in the
 future this long after it was written, we blame the stamp instead. Otherwise, one write with a wrong
-year would make ages unusable for good."""
+year would make ages unusable for good.
+"""
 
 DRIFT = 1.1
 """How much faster than the wall clock we allow the monotonic clock to run."""
@@ -105,8 +108,9 @@ class _Stamps:
         return self.first_after < last.revision or max(earlier_ms) > last.time_ms + CLOCK_TOLERANCE_MS
 
     def shows_slow_leader(self, others: list[RevisionTime]) -> bool:
-        """Return whether the leader's clock is behind the stamps, so that an age may reach too far
-        back.
+        """Return whether the leader's clock is behind the stamps.
+
+        If so, an age may reach too far back.
         """
         highest_ms = max([self.highest_after_ms, *(each.time_ms for each in others)])
         is_behind = highest_ms > self.now_ms + CLOCK_TOLERANCE_MS

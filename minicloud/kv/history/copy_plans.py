@@ -29,15 +29,18 @@ Mode: TypeAlias = Literal["only_new", "overwrite", "exact"]
 
 @frozen
 class Copy:
-    """What to copy or move. The names are two different keys, or two folders that do
-    not overlap.
+    """What to copy or move.
+
+    The names are two different keys, or two folders that do not overlap.
     """
 
     source: str
     target: str
     mode: Mode | None
-    """What happens to a target key with another value. With None, the plan lists such keys in
-    ``kept``, and must not be carried out if there are any."""
+    """What happens to a target key with another value.
+
+    With None, the plan lists such keys in ``kept``, and must not be carried out if there are any.
+    """
     is_move: bool
     chosen_keys: tuple[str, ...] = ()
     """If not empty, only these keys of the source folder are copied. They include its name."""

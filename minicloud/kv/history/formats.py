@@ -18,9 +18,7 @@ class Behaviour:
     drops_repeats_first: bool
     """Whether a key loses its repeats before its oldest version."""
     keeps_since_apart: bool
-    """Whether adding or removing a rule leaves unchanged how far back other prefixes can
-    be read.
-    """
+    """Whether adding or removing a rule does not change how far back other prefixes can be read."""
     released_key_keeps_author: bool
     """Whether a key that is released at the end of its session keeps the author of its value."""
     requeues_every_key: bool
@@ -47,7 +45,8 @@ _FROM_FORMAT_7 = Behaviour(
 
 
 def behaviour_of(log_format: int) -> Behaviour:
-    """Return the behaviour for a ``Stamped.format``. A log that has never named one
-    has format 6.
+    """Return the behaviour for a ``Stamped.format``.
+
+    A log that has never named one has format 6.
     """
     return _FROM_FORMAT_7 if log_format >= REPEATS_FORMAT else _FORMAT_6

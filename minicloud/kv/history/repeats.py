@@ -36,8 +36,9 @@ class Repeats(Struct, frozen=True, gc=False):
     dropped: tuple[DroppedRepeats, ...]
     """The summaries of the dropped repeats, the oldest first."""
     steady_from: int = 0
-    """The position of the first kept repeat, if that repeat can be dropped without updating
-    ``dropped``; otherwise 0.
+    """The position of the first kept repeat, if dropping it needs no update of ``dropped``.
+
+    Otherwise, this is 0.
 
     No update is needed if all versions from that position on are repeats without a note, and have
     the same author as the newest dropped repeat. This field could be calculated from the versions.
@@ -68,8 +69,9 @@ def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...
 
 
 def first_repeat(versions: tuple[Version, ...]) -> int:
-    """Return the position of the oldest repeat. The first version cannot be one, so 0 means that
-    there is none.
+    """Return the position of the oldest repeat.
+
+    The first version cannot be one, so 0 means that there is none.
     """
     for position in range(1, len(versions)):
         if versions[position].repeats(versions[position - 1]):

@@ -30,14 +30,16 @@ class RevisionKeys:
     empty_revisions: list[int]
     """The revisions that certainly changed no permanent key."""
     unproven_revisions: list[int]
-    """The revisions in ``unknown_revisions``, plus those that count as empty only because of this
-    node's ``StoreHistory.empty_revisions``, which is not replicated. This list decides which keys
-    are left out, because it is the same on every node. Otherwise, the leader could write a key that
-    a dry run on another node has left out.
+    """The revisions in ``unknown_revisions``, plus those that only this node knows to be empty.
+
+    The latter count as empty only because of this node's ``StoreHistory.empty_revisions``, which is
+    not replicated. This list decides which keys are left out, because it is the same on every node.
+    Otherwise, the leader could write a key that a dry run on another node has left out.
     """
     doubtful: list[str]
-    """The keys that the missing changes may have affected, in order. Each has dropped versions, so
-    its history cannot tell whether it was affected.
+    """The keys that the missing changes may have affected, in order.
+
+    Each has dropped versions, so its history cannot tell whether it was affected.
     """
 
 

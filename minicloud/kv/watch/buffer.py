@@ -21,34 +21,42 @@ from minicloud.kv.watch.encoded_batches import EncodedBatches
 from minicloud.kv.watch.packed_changes import PackedChanges, pack
 
 MAX_CHANGES = 200_000
-"""Limit on the changes in the buffer. At 30,000 writes a second, the buffer covers six seconds:
-long enough for a watcher to resume after an election. With small values, the buffer uses up to
-60 MB. If the changes overwrite each other, packing the older parts saves about half of that.
+"""Limit on the changes in the buffer.
+
+At 30,000 writes a second, the buffer covers six seconds: long enough for a watcher to resume after
+an election. With small values, the buffer uses up to 60 MB. If the changes overwrite each other,
+packing the older parts saves about half of that.
 """
 
 MAX_BYTES = 64 * 1024 * 1024
-"""Limit on the keys and values in the buffer, in bytes. A value stays here even after its key is
-overwritten or deleted.
+"""Limit on the keys and values in the buffer, in bytes.
+
+A value stays here even after its key is overwritten or deleted.
 """
 
 MAX_PART_CHANGES = 1000
-"""Limit on the changes in one part of the buffer. Reading or dropping a part takes about 0.1 ms.
-Packing or unpacking it takes about 1 ms."""
+"""Limit on the changes in one part of the buffer.
+
+Reading or dropping a part takes about 0.1 ms. Packing or unpacking it takes about 1 ms.
+"""
 
 MAX_PART_BYTES = 256 * 1024
-"""Limit on the keys and values in one part, in bytes. A value above the limit gets its own part.
-Encoding a part takes a few milliseconds.
+"""Limit on the keys and values in one part, in bytes.
+
+A value above the limit gets its own part. Encoding a part takes a few milliseconds.
 """
 
 UNPACKED_PARTS = 20
-"""How many of the newest parts are not packed, so that watchers that lag a little need
-not unpack.
+"""How many of the newest parts are not packed.
+
+This way, watchers that lag a little need not unpack.
 """
 
 ENCODED_SHARE = 1 / 8
-"""Limit on the cache of encoded events, as a fraction of the limit on the buffer. That is 8 MiB, or
-about twenty parts. Watchers that are up to twenty parts apart can therefore reuse the same encoded
-events.
+"""Limit on the cache of encoded events, as a fraction of the limit on the buffer.
+
+That is 8 MiB, or about twenty parts. Watchers that are up to twenty parts apart can therefore reuse
+the same encoded events.
 """
 
 _ALL = 2**31
@@ -56,8 +64,9 @@ _ALL = 2**31
 
 
 class Position(NamedTuple):
-    """A point in the buffer, right after one Change. ``revision`` and ``number`` identify that
-    change.
+    """A point in the buffer, right after one Change.
+
+    ``revision`` and ``number`` identify that change.
     """
 
     revision: int
@@ -66,9 +75,7 @@ class Position(NamedTuple):
 
     @property
     def ends_revision(self) -> bool:
-        """True if the revision has no more changes after this position; False if it may
-        have more.
-        """
+        """True if the revision has no more changes after this position; False if it may have."""
         return self.number in (0, _ALL)
 
 
@@ -106,8 +113,9 @@ class _Part:
     """Consecutive changes that are read or dropped together."""
 
     changes: list[Change] = field(factory=list)
-    """The changes that are not packed. The last change is never packed, because it marks the part's
-    end.
+    """The changes that are not packed.
+
+    The last change is never packed, because it marks the part's end.
     """
     packed: PackedChanges | None = None
     count: int = 0
@@ -162,8 +170,10 @@ class WatchBuffer:
         self.start = Position(revision)
         """The buffer has every change that comes after this position."""
         self.encoded = EncodedBatches(int(max_bytes * ENCODED_SHARE))
-        """A cache of encoded events, shared by all watchers. The events contain values, so the
-        cache is cleared by every Forget, and when the buffer is freed.
+        """A cache of encoded events, shared by all watchers.
+
+        The events contain values, so the cache is cleared by every Forget, and when the buffer is
+        freed.
         """
         self._max_changes = max_changes
         self._max_bytes = max_bytes
@@ -227,8 +237,7 @@ class WatchBuffer:
         return position >= self.start
 
     def after(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
-        """Return the next changes of ``keys`` after ``position``, and the position for the next
-        call.
+        """Return the next changes of ``keys`` after ``position``, and the next call's position.
 
         The returned position is None at the end of the buffer. Each call searches only one part, so
         an empty list does not mean that the buffer has ended.

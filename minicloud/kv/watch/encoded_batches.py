@@ -10,8 +10,10 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 ENTRY_BYTES = 2048
-"""The overhead that is counted for each cache entry, in addition to its encoded events. The number
-is generous, because the entry's id may contain a long key prefix that nothing else keeps in memory.
+"""The overhead that is counted for each cache entry, in addition to its encoded events.
+
+The number is generous, because the entry's id may contain a long key prefix that nothing else keeps
+in memory.
 """
 
 

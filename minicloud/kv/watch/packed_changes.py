@@ -16,8 +16,10 @@ from msgspec.structs import astuple
 from minicloud.kv.records import Author, Change, ChangeKind, Record
 
 MAX_VALUE_BYTES = 512
-"""Larger values are not packed. Packing copies a value, and the store or the history may still hold
-the original, so packing a large value would cost memory instead of saving it.
+"""Larger values are not packed.
+
+Packing copies a value, and the store or the history may still hold the original, so packing a large
+value would cost memory instead of saving it.
 """
 
 _RecordFields = tuple[bytes, int, int, int, int, int, int, Author | None]

@@ -97,8 +97,9 @@ class LeaderChanges:
         self._changes: deque[_Change] = deque(maxlen=MAX_CHANGES)
 
     def record_absence(self) -> None:
-        """Record that this node has taken no part in consensus until now: it starts, or
-        is halted.
+        """Record that this node has taken no part in consensus until now.
+
+        The node is starting, or is halted.
         """
         self._absent_s = self._now()
 
@@ -238,8 +239,9 @@ class LeaderChanges:
 
 
 def _is_for_disk(term: _Term) -> bool:
-    """Return whether the leader's last transfer was for its disk. It may have timed out
-    just now.
+    """Return whether the leader's last transfer was for its disk.
+
+    It may have timed out just now.
     """
     if term.lead is None or term.disk_transfer is None:
         return False

@@ -12,8 +12,9 @@ from minicloud.node.diagnostics.stalls import TimeMeters
 
 WINDOW_SECONDS = 15
 LASTING_SECONDS = 10
-"""A time is reported only if it was reached in LASTING_SECONDS of the last WINDOW_SECONDS. So a
-short burst raises no warning.
+"""A time is reported only if it was reached in LASTING_SECONDS of the last WINDOW_SECONDS.
+
+So a short burst raises no warning.
 """
 
 

@@ -1,5 +1,6 @@
-"""Removes keys, leases and tokens whose ttl has run out. Also removes old outcomes of requests with
-an ``Idempotency-Key``.
+"""Removes keys, leases and tokens whose ttl has run out.
+
+Also removes old outcomes of requests with an ``Idempotency-Key``.
 
 Every node keeps timers, because clients can ask any node how long a key has left. Only the leader
 proposes Expire commands. A timer starts after the node has applied the write, so no key expires
@@ -50,34 +51,43 @@ SAMPLE_S = 1.0
 """Shortest time between two samples of the store's revision, see ``Expiry._samples``."""
 
 MAX_KEYS_PER_TICK = 1000
-"""Limit on the changed keys that one tick handles, and separately on the expired keys. The limit
-keeps a tick within a few milliseconds.
+"""Limit on the changed keys that one tick handles, and separately on the expired keys.
+
+The limit keeps a tick within a few milliseconds.
 """
 
 MAX_BACKLOG_KEYS = 100_000
-"""Limit on the changed keys whose timers are not set yet. Above the limit, a tick also handles as
-many keys as have changed since the previous tick. The backlog then stops growing, and writers slow
-down."""
+"""Limit on the changed keys whose timers are not set yet.
+
+Above the limit, a tick also handles as many keys as have changed since the previous tick. The
+backlog then stops growing, and writers slow down.
+"""
 
 RETRY_S = 1.0
-"""Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for
-example.
+"""Delay before retrying a failed Expire.
+
+An Expire can fail because this node is overloaded, for example.
 """
 
 RECHECK_S = 0.25
-"""How often a follower rechecks an overdue key. The follower may become the leader before the key
-is removed, and must then remove the key itself."""
+"""How often a follower rechecks an overdue key.
+
+The follower may become the leader before the key is removed, and must then remove the key itself.
+"""
 
 Timed: TypeAlias = Record | Lease | Token
-"""Anything that can have a ttl. Leases and tokens are listed in ``Store.ttl_changes`` under special
-names, and this module calls those names "keys", too.
+"""Anything that can have a ttl.
+
+Leases and tokens are listed in ``Store.ttl_changes`` under special names, and this module calls
+those names "keys", too.
 """
 
 _PRIORITY = "p"
 _BULK = "b"
 _LANES = (_PRIORITY, _BULK)
-"""Each lane is named by one character. That character begins the sort key of every timer in the
-lane, see ``_position``.
+"""Each lane is named by one character.
+
+That character begins the sort key of every timer in the lane, see ``_position``.
 """
 
 _TIME_DIGITS = 20
@@ -111,18 +121,23 @@ class Expiry:
         self._queue: OrderedRecords[str] = OrderedRecords()
         """The keys that have a timer, sorted by due time in cluster time, see ``_position``."""
         self._estimated: dict[str, None] = {}
-        """The keys whose due time is only an estimate, because no checkpoint has recorded the start
-        of their ttl yet. The next checkpoint may move them forward in the queue. So may the loss of
-        the leader for the keys that a follower has found overdue, which are also listed here."""
+        """The keys whose due time is only an estimate.
+
+        No checkpoint has recorded the start of their ttl yet. The next checkpoint may move them
+        forward in the queue. So may the loss of the leader for the keys that a follower has found
+        overdue, which are also listed here.
+        """
         self._outdated: dict[str, None] = {}
-        """The keys that were queued with an estimated due time before the latest checkpoint
-        arrived. Their due times must be computed again.
+        """The keys that were queued with an estimated due time before the latest checkpoint.
+
+        Their due times must be computed again.
         """
         self._priority_changes: list[str] = []
         """The locks, leases and tokens from ``Store.ttl_changes`` whose timers are not set yet."""
         self._seen_changes: list[str] = []
-        """The list object that ``Store.ttl_changes`` was at the last tick. If it is a different
-        object now, a snapshot or a restore has replaced the store's content.
+        """The list object that ``Store.ttl_changes`` was at the last tick.
+
+        If it is a different object now, a snapshot or a restore has replaced the store's content.
         """
         self._seen_count = 0
         """The length of ``_seen_changes`` after the last tick."""
@@ -132,15 +147,17 @@ class Expiry:
         self._term = 0
         """The term in which this node leads; 0 if it does not lead."""
         self._samples: deque[tuple[float, int]] = deque()
-        """On the leader: (time, revision) pairs that cover the last OUTCOME_S seconds. An outcome
-        only has a revision, so these pairs are used to find its age.
+        """On the leader: (time, revision) pairs that cover the last OUTCOME_S seconds.
+
+        An outcome only has a revision, so these pairs are used to find its age.
         """
         self._not_before_s = 0.0
         """Earliest time for the next Expire. Infinite while an Expire is pending."""
 
     def left_s(self, store: Store, key: str, record: Timed) -> float | None:
-        """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key
-        is permanent.
+        """Return a key's remaining ttl in seconds, as this node measures it.
+
+        Return None if the key is permanent.
         """
         if not record.ttl_ms:
             return None
@@ -149,6 +166,7 @@ class Expiry:
 
     def tick(self, store: Store) -> None:
         """Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due.
+
         Called at each tick.
         """
         has_ttls = bool(store.ttl_changes or self._priority_changes or self._timers.count)
@@ -235,8 +253,9 @@ class Expiry:
         return record.ttl_ms / 1000 - age_s
 
     def _review(self, store: Store, key: str, is_priority: bool = False) -> int:
-        """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired,
-        otherwise 0.
+        """Update or remove a key's timer.
+
+        Return the key's ``ttl_revision`` if the key has expired, otherwise 0.
         """
         record = store.timed(key)
         timer = self._timers.get(key)
@@ -281,8 +300,9 @@ class Expiry:
     # Outcomes
 
     def _outcomes_through(self, store: Store, now: float) -> int:
-        """Return the revision up to which outcomes can be forgotten, or 0 if no outcome is
-        OUTCOME_S old yet.
+        """Return the revision up to which outcomes can be forgotten.
+
+        Return 0 if no outcome is OUTCOME_S old yet.
         """
         if not store.outcomes:
             return 0

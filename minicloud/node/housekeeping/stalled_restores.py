@@ -1,5 +1,6 @@
-"""Drops the keys that a stalled restore has uploaded so far. A restore stalls when its client
-disconnects or the leader changes.
+"""Drops the keys that a stalled restore has uploaded so far.
+
+A restore stalls when its client disconnects or the leader changes.
 """
 
 from __future__ import annotations
@@ -19,16 +20,18 @@ from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
 SILENCE_S = 60.0
-"""How long a restore may go without new keys. It is then abandoned, to free memory on
-every node.
+"""How long a restore may go without new keys.
+
+It is then abandoned, to free memory on every node.
 """
 
 _log = Logger(namespace="minicloud.node.restores")  # Users' log filters know this name.
 
 
 class StalledRestore:
-    """Measures how long the current restore has been stalled. Only the leader abandons
-    a restore.
+    """Measures how long the current restore has been stalled.
+
+    Only the leader abandons a restore.
     """
 
     def __init__(

@@ -33,26 +33,36 @@ from minicloud.raft.role import Role
 from minicloud.wire.handshake import CHECKPOINT_FORMAT
 
 CHECKPOINT_S = (0.5, 30.0)
-"""Shortest and longest time between regular checkpoints. If all nodes restart, the time since the
-last checkpoint is not counted, so keys live that much longer.
+"""Shortest and longest time between regular checkpoints.
+
+If all nodes restart, the time since the last checkpoint is not counted, so keys live that much
+longer.
 """
 
 CHECKPOINT_SHARE = 0.25
-"""Within CHECKPOINT_S, the interval between checkpoints is this fraction of the time until the next
-key expires."""
+"""The interval between checkpoints, as a fraction of the time until the next key expires.
+
+The interval stays within the bounds of CHECKPOINT_S.
+"""
 
 CATCH_UP_S = 0.2
-"""A member that has just caught up gets an extra checkpoint, but no sooner than this after the
-previous one. Under heavy load, members fall behind and catch up all the time."""
+"""A member that has just caught up gets an extra checkpoint, at least this long after the last.
+
+Under heavy load, members fall behind and catch up all the time.
+"""
 
 MAX_SAMPLES = 4000
-"""Limit on ``TtlTime._samples``, and thus on the start times in a checkpoint. Even with a sample at
-every tick, that many cover more than the longest interval of CHECKPOINT_S."""
+"""Limit on ``TtlTime._samples``, and thus on the start times in a checkpoint.
+
+Even with a sample at every tick, that many cover more than the longest interval of CHECKPOINT_S.
+"""
 
 LONG_REWIND_S = 1.0
-"""Local time goes back to the last contact when a node loses its leader. Usually, that is an
-election timeout at most. If it is more than this, as after a freeze, the times noted meanwhile are
-corrected. Otherwise, keys would expire late by the length of the freeze.
+"""If local time goes back by more than this, the times noted meanwhile are corrected.
+
+Local time goes back to the last contact when a node loses its leader. Usually, that is an election
+timeout at most, but after a freeze it is more. Without the correction, keys would expire late by
+the length of the freeze.
 """
 
 _revision_of = itemgetter(0)
@@ -67,8 +77,9 @@ class TtlTime:
         self._now = now
         self._term = 0
         self._counted_s = now()
-        """Up to this time on our clock, we have decided which periods count as local time. If we
-        now lose the leader, the period since this time is not counted.
+        """Up to this time on our clock, we have decided which periods count as local time.
+
+        If we now lose the leader, the period since this time is not counted.
         """
         self._ticked_s = self._counted_s
         self._lost_s = 0.0
@@ -78,16 +89,20 @@ class TtlTime:
         self.offset_s = 0.0
         """How far cluster time is ahead of local time."""
         self._samples: list[tuple[int, float]] = []
-        """Pairs of a revision and a local time by which it was applied, for the revisions that no
-        checkpoint covers yet."""
+        """Pairs of a revision and a local time by which it was applied.
+
+        Only the revisions that no checkpoint covers yet are listed.
+        """
         self._checkpointed_s = 0.0
         """Local time of the newest checkpoint, or of the last moment without any ttl."""
         self._up_to_date: set[str] = set()
         """On the leader: the members that had all committed entries at the previous tick."""
         self._commit_index = 0
         self._member_needs_checkpoint = False
-        """Whether a member has caught up since the last checkpoint. That member's cluster time may
-        lag, so it needs a new checkpoint."""
+        """Whether a member has caught up since the last checkpoint.
+
+        That member's cluster time may lag, so it needs a new checkpoint.
+        """
 
     def local_s(self) -> float:
         """Return the local time."""
@@ -141,9 +156,7 @@ class TtlTime:
         return is_new or is_rewound
 
     def _rewind_to(self, local_s: float, clock: TtlClock) -> None:
-        """Treat the writes and checkpoints that now lie in the future as if they were
-        just applied.
-        """
+        """Treat the writes and checkpoints that now lie in the future as just applied."""
         self._samples = [(revision, min(at_s, local_s)) for revision, at_s in self._samples]
         self._checkpointed_s = min(self._checkpointed_s, local_s)
         self.offset_s = max(self.offset_s, clock.now_ms / 1000 - local_s)
@@ -177,8 +190,9 @@ class TtlTime:
         self._commit_index = raft.commit_index
 
     def checkpoint(self, next_expiry_s: Callable[[], float]) -> Checkpoint | None:
-        """On the leader, return a checkpoint to propose if one is due. ``next_expiry_s`` returns
-        the cluster time of the next expiry.
+        """On the leader, return a checkpoint to propose if one is due.
+
+        ``next_expiry_s`` returns the cluster time of the next expiry.
         """
         local_s = self.local_s()
         now_s = local_s + self.offset_s

@@ -37,8 +37,10 @@ MARKER_RETRY_S = 60.0
 """If a marker was due, but none has been applied, the leader tries again after this long."""
 
 BUSY_PAUSE_S = 0.010
-"""The pause between slices while writes arrive. All nodes verify at once, and a write passes
-through several of them, so the usual pause would double its time.
+"""The pause between slices while writes arrive.
+
+All nodes verify at once, and a write passes through several of them, so the usual pause would
+double its time.
 """
 
 READ_PATIENCE_S = 5.0

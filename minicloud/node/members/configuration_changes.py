@@ -25,12 +25,15 @@ from minicloud.raft.role import Role
 
 CHANGE_TIMEOUT_S = 1.0
 """How long a change waits for the previous change to commit, which normally takes milliseconds.
-Without this wait, if two nodes asked to join at the same moment, one would be rejected."""
+
+Without this wait, if two nodes asked to join at the same moment, one would be rejected.
+"""
 
 
 ConfigurationChange = Callable[[Configuration], Configuration | None]
-"""Maps the current configuration to the new one, or to None if nothing needs to change. May raise
-NodeError or ChangePending.
+"""Maps the current configuration to the new one, or to None if nothing needs to change.
+
+May raise NodeError or ChangePending.
 """
 
 
@@ -95,8 +98,9 @@ class ConfigurationChanges:
             raise ChangeInProgress
 
     async def _until_committed(self, deadline_s: float) -> None:
-        """Wait until the current configuration is committed. Used when an earlier request made the
-        same change.
+        """Wait until the current configuration is committed.
+
+        Used when an earlier request made the same change.
         """
         index = self._raft.log.configuration_index
         term = self._raft.log.term_at(index)
@@ -105,8 +109,9 @@ class ConfigurationChanges:
         await self._until_applied(index, term, deadline_s)
 
     async def _until_applied(self, index: int, term: int, deadline_s: float) -> None:
-        """Wait until the entry at ``index`` is applied. Raises ProposalLost if its term is not
-        ``term``.
+        """Wait until the entry at ``index`` is applied.
+
+        Raises ProposalLost if its term is not ``term``.
         """
         driver = self._driver
         try:

@@ -7,11 +7,13 @@ from typing import Literal, TypeAlias
 from attrs import frozen
 
 JoinLimit: TypeAlias = Literal["", "move", "replace"]
-"""Restricts a join request that a node sends automatically, so that the request cannot add a node
-back that an operator has removed.
+"""Restricts a join request that a node sends automatically.
+
+The request then cannot add a node back that an operator has removed.
 
 ``move``: only record new addresses, and only if that data folder is a member.
-``replace``: only give a member a new data folder."""
+``replace``: only give a member a new data folder.
+"""
 
 
 @frozen
@@ -26,8 +28,9 @@ class JoinRequest:
     instance_id: str = ""
     """Id of the node's data folder; empty if unknown."""
     cluster_id: str = ""
-    """Id of the cluster that the data folder belongs to; empty if there is none or it
-    is unknown.
+    """Id of the cluster that the data folder belongs to.
+
+    Empty if there is none or it is unknown.
     """
     only: JoinLimit = ""
 

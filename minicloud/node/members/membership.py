@@ -64,15 +64,14 @@ class Membership:
         self._formats: dict[str, int] = {}
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
-        """Peers whose instance id differs from the configured one, and the id that
-        each reported.
-        """
+        """Peers whose instance id differs from the configured one, and the id each reported."""
         self._changes = ConfigurationChanges(driver, reactor)
         self._moves = Moves(node_id, driver, own_addresses)
 
     def link_up(self, node_id: str, instance_id: str, peer_format: int) -> bool:
-        """Record what a peer has said about itself on a new link. Return whether its instance id
-        has changed.
+        """Record what a peer has said about itself on a new link.
+
+        Return whether its instance id has changed.
         """
         previous = self._instances.get(node_id, instance_id)
         self._instances[node_id] = instance_id
@@ -158,8 +157,9 @@ class Membership:
         return self._with_same_folder(old, member, request)
 
     def _with_same_folder(self, old: Configuration, member: Member, request: JoinRequest) -> Configuration | None:
-        """Update a member's addresses, and whether it is to be promoted. Return None if neither
-        changes.
+        """Update a member's addresses, and whether it is to be promoted.
+
+        Return None if neither changes.
         """
         updated = evolve(
             member,
@@ -179,8 +179,7 @@ class Membership:
         return old.with_member(updated)
 
     def _with_new_folder(self, old: Configuration, member: Member, request: JoinRequest) -> Configuration:
-        """Return the configuration in which a member starts again as a learner, with a new data
-        folder.
+        """Return the configuration in which a member with a new data folder restarts as a learner.
 
         Removing the member and adding it again is done in a single change. With two changes, a
         crash in between could leave the cluster without the member, and with no record of whether
@@ -258,8 +257,9 @@ class Membership:
         return bool(instance_id and member.instance_id) and instance_id != member.instance_id
 
     def _joiner_instance_id(self, request: JoinRequest) -> str:
-        """Return the instance id from the request, or else from a refused link; empty
-        if unknown.
+        """Return the instance id from the request, or else from a refused link.
+
+        Return an empty string if the id is unknown.
         """
         return request.instance_id or self._wrong_instances.get(request.node_id, "")
 
@@ -407,8 +407,9 @@ def _check_address(old: Configuration, request: JoinRequest) -> None:
 
 
 def _shielded(work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
-    """Run ``work`` and return a Deferred for its result. Cancelling the Deferred does not stop the
-    work.
+    """Run ``work`` and return a Deferred for its result.
+
+    Cancelling the Deferred does not stop the work.
     """
     outer: Deferred[None] = Deferred()
 

@@ -107,9 +107,7 @@ class Moves:
         return self.runs_elsewhere(present, request)
 
     def runs_elsewhere(self, present: Member, request: JoinRequest) -> bool:
-        """Return whether the member is known to run at other addresses than those in
-        the request.
-        """
+        """Return whether the member is known to run at other addresses than the request names."""
         announced = self._announced_addresses(present)
         if announced is not None:
             return (request.raft_addr, request.http_addr) != announced
@@ -128,9 +126,7 @@ class Moves:
         return None if process is None else process.addresses
 
     def _member_running_at(self, configuration: Configuration, node_id: str, raft_addr: str) -> str:
-        """Return another member that is listed at that address and still runs there; empty if there
-        is none.
-        """
+        """Return another member that is listed at that address and still runs there, or ``""``."""
         for other in configuration.members:
             if other.node_id != node_id and other.raft_addr == raft_addr == self._runs_at(other):
                 return other.node_id

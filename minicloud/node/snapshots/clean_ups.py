@@ -1,5 +1,6 @@
-"""Decides when a node takes a *clean-up*: an extra snapshot that removes the whole old log from
-disk.
+"""Decides when a node takes a *clean-up*.
+
+A clean-up is an extra snapshot that removes the whole old log from disk.
 
 A clean-up follows when the disk is filling up, when the store has shrunk, after a burst of writes,
 when the log is damaged, and after a Forget, which is the command that erases old values for good.
@@ -20,6 +21,7 @@ from minicloud.storage.storage import Storage
 SHRINKAGE_SHARE = 1 / 4
 MIN_SHRINKAGE_BYTES = 4 * 1024 * 1024
 """A clean-up is due when the store has shrunk by that share of its size, and by this many bytes.
+
 Deletes hardly grow the log, so without this rule an idle node would never free the disk space.
 """
 
@@ -28,6 +30,7 @@ SETTLE_S = 2.0
 
 FORGET_S = 5.0
 """After a Forget, a node waits this long before it clears its disk, and again between two attempts.
+
 The delay gives followers time to fetch the entries, and lets several Forgets share one snapshot.
 """
 
@@ -41,6 +44,7 @@ class _Phase(Enum):
     IDLE = auto()
     APPLYING = auto()
     """The log has begun a new segment, and the store must still apply the entries of the old ones.
+
     Otherwise the snapshot would not cover them, and one such entry keeps its whole segment on disk.
     """
     WRITING = auto()
@@ -59,14 +63,16 @@ class CleanUps:
         self._guard = guard
         self._phase = _Phase.IDLE
         self._is_requested = False
-        """Whether a clean-up is to follow. A request may also arrive while a snapshot
-        is written.
+        """Whether a clean-up is to follow.
+
+        A request may also arrive while a snapshot is written.
         """
         self._segment_end = 0
         """In the phase APPLYING, the index of the last entry in the old segments."""
         self._largest_bytes = storage.snapshot_bytes
-        """The largest ``snapshot_bytes_of(store)`` since the store last shrank enough for a
-        clean-up.
+        """The store's largest size since it last shrank enough for a clean-up.
+
+        The size is ``snapshot_bytes_of(store)``.
         """
         self._shrunk_since_s: float | None = None
         """Since when the store has been much smaller than ``_largest_bytes``, if it is."""

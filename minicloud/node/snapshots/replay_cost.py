@@ -1,5 +1,4 @@
-"""Estimates how long a restart would take to replay the log, and detects the end of a burst of
-writes.
+"""Estimates how long a restart would take to replay the log, and detects when a write burst ends.
 
 The cost of a replay is counted in bytes of log. Some entries change many keys, such as a part of
 an import or the deletion of a prefix. They take longer to replay than their size suggests, so we
@@ -33,12 +32,16 @@ SAMPLE_S = 1.0
 """How often the growth of the cost is sampled."""
 
 BURST_BYTES_PER_S = 64 * 1024
-"""If the cost grows faster than this, the node is in a burst. That is about 250 small writes a
-second."""
+"""If the cost grows faster than this, the node is in a burst.
+
+That is about 250 small writes a second.
+"""
 
 QUIET_S = 5.0
-"""A burst is over when the cost has grown slowly for this long. The pauses between the parts of a
-long import are shorter."""
+"""A burst is over when the cost has grown slowly for this long.
+
+The pauses between the parts of a long import are shorter.
+"""
 
 
 class ReplayCost:
@@ -50,8 +53,10 @@ class ReplayCost:
     def __init__(self, log: RaftLog, applied_index: int, now: float) -> None:
         self._log = log
         self._extra_bytes = 0
-        """The *extra cost* of all entries so far: what they cost beyond their size, because they
-        change several keys."""
+        """The *extra cost* of all entries so far.
+
+        That is what they cost beyond their size, because they change several keys.
+        """
         self._covered_extra_bytes = 0
         """The part of ``_extra_bytes`` that a snapshot covers."""
         self._sampled_at = now
@@ -72,15 +77,14 @@ class ReplayCost:
         return self.extra_bytes // ENTRY_OVERHEAD_BYTES
 
     def add_keys(self, count: int) -> None:
-        """Add the cost of ``count`` additional keys. An entry that changes 100 keys has 99
-        of them.
+        """Add the cost of ``count`` additional keys.
+
+        An entry that changes 100 keys has 99 of them.
         """
         self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
 
     def cover(self, applied_index: int) -> None:
-        """Record that this node has begun or received a snapshot that covers all
-        applied entries.
-        """
+        """Record that this node has begun or received a snapshot of all applied entries."""
         self._covered_extra_bytes = self._extra_bytes
         self._sampled_extra_bytes = self._extra_bytes
         self._sampled_index = applied_index
@@ -105,9 +109,7 @@ class ReplayCost:
         return now >= self._busy_at + QUIET_S
 
     def end_burst(self) -> int:
-        """Return the cost of the burst that has just ended, and reset the count for the
-        next burst.
-        """
+        """Return the cost of the burst that has just ended, and reset the count for the next."""
         burst_bytes = self._burst_bytes
         self._burst_bytes = 0
         return burst_bytes

@@ -1,5 +1,6 @@
-"""Turns a store into the payloads of a snapshot, and back. :mod:`minicloud.wire.snapshots` encodes
-them.
+"""Turns a store into the payloads of a snapshot, and back.
+
+:mod:`minicloud.wire.snapshots` encodes them.
 """
 
 from __future__ import annotations
@@ -124,8 +125,9 @@ class RestoredStore:
 
 
 def load_newest(storage: Storage) -> Store:
-    """Load the store from the newest snapshot on disk. Return an empty store if there is no
-    snapshot. This call blocks.
+    """Load the store from the newest snapshot on disk.
+
+    Return an empty store if there is no snapshot. This call blocks.
 
     Raises:
         Damaged: the snapshot is damaged.

@@ -31,22 +31,27 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.limits import MAX_CHUNK_BYTES
 
 RESEND_S = 1.0
-"""How long to wait for a response before resending a chunk. Also how often to ask whether the
-follower has installed the snapshot.
+"""How long to wait for a response before resending a chunk.
+
+Also how often to ask whether the follower has installed the snapshot.
 """
 
 RESPONSE_TIMEOUT_S = 10.0
-"""How long to wait for a response before giving up a transfer. Consensus then probes the follower
-again.
+"""How long to wait for a response before giving up a transfer.
+
+Consensus then probes the follower again.
 """
 
 MAX_CHUNKS_IN_FLIGHT = 24
-"""Limit on the unconfirmed chunks for one follower. In base64, they take 8 MiB, which is also the
-limit on the entries in flight to a follower."""
+"""Limit on the unconfirmed chunks for one follower.
+
+In base64, they take 8 MiB, which is also the limit on the entries in flight to a follower.
+"""
 
 SILENCE_S = 12.0
-"""How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's
-RESPONSE_TIMEOUT_S.
+"""How long an incomplete snapshot is kept without a new chunk.
+
+Slightly longer than the sender's RESPONSE_TIMEOUT_S.
 """
 
 
@@ -63,8 +68,10 @@ class _OutgoingTransfer:
     sent_offset: int = 0
     """Where the next chunk begins."""
     window: int = 0
-    """How many chunks may be in flight. The window starts small, and grows by one for each chunk
-    that the follower stores. That way, the leader never has to read many chunks from disk at once.
+    """How many chunks may be in flight.
+
+    The window starts small, and grows by one for each chunk that the follower stores. That way, the
+    leader never has to read many chunks from disk at once.
     """
     is_retry_due: bool = True
     """Whether to send the chunk at ``offset`` again, even if chunks are in flight."""
@@ -107,8 +114,9 @@ class SnapshotSender:
         self._transfers: dict[str, _OutgoingTransfer] = {}
 
     def start(self, peer: str) -> None:
-        """Start sending the newest snapshot to a follower. If the file cannot be opened, consensus
-        retries later.
+        """Start sending the newest snapshot to a follower.
+
+        If the file cannot be opened, consensus retries later.
         """
         self._drop(peer)
         try:
@@ -144,8 +152,9 @@ class SnapshotSender:
         transfer.sent_offset = max(transfer.sent_offset, transfer.offset)
 
     def still_arriving(self, peer: str) -> None:
-        """Record that the follower is still receiving the current chunk. This restarts both
-        timeouts, so the chunk is not resent yet.
+        """Record that the follower is still receiving the current chunk.
+
+        This restarts both timeouts, so the chunk is not resent yet.
         """
         transfer = self._transfers.get(peer)
         if transfer is not None:
@@ -238,8 +247,9 @@ class _IncomingTransfer:
     """The new store, once the snapshot is complete."""
 
     def is_of(self, chunk: ReceivedChunk) -> bool:
-        """Return whether the chunk belongs to this transfer. The sender must match, because
-        snapshot files differ between nodes.
+        """Return whether the chunk belongs to this transfer.
+
+        The sender must match, because snapshot files differ between nodes.
         """
         message = chunk.message
         return (self.sender, self.incoming.meta, self.incoming.total_bytes) == (
@@ -330,8 +340,9 @@ class SnapshotReceiver:
         )
 
     def review(self, applied_index: int) -> None:
-        """Give up the transfer if this node no longer needs the snapshot, or if the sender has
-        stopped sending.
+        """Give up the transfer if it is no longer needed, or has stalled.
+
+        That is, if this node no longer needs the snapshot, or the sender has stopped sending.
         """
         transfer = self._transfer
         if transfer is None:

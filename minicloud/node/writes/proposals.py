@@ -63,36 +63,43 @@ from minicloud.wire.entries import encode_entries
 from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT
 
 MAX_PENDING = 10_000
-"""Limit on the pending proposals. A healthy cluster has a few dozen; a stalled one may reach the
-limit.
+"""Limit on the pending proposals.
+
+A healthy cluster has a few dozen; a stalled one may reach the limit.
 """
 
 MAX_PENDING_BYTES = 64 * 1024 * 1024
-"""Limit on the total size of pending commands, in bytes. MAX_PENDING alone would let large values
-fill the memory.
+"""Limit on the total size of pending commands, in bytes.
+
+MAX_PENDING alone would let large values fill the memory.
 """
 
 MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
-"""Limit on the uncommitted entries in the leader's log, in bytes. These entries stay in memory even
-after their clients have given up. Without a limit, they would pile up when followers are slow or a
-majority is missing.
+"""Limit on the uncommitted entries in the leader's log, in bytes.
+
+These entries stay in memory even after their clients have given up. Without a limit, they would
+pile up when followers are slow or a majority is missing.
 """
 
 SMALL_BYTES = 1024
-"""A command up to this size is exempt from MAX_PENDING_BYTES and MAX_UNCOMMITTED_BYTES, so that one
-client's large values do not hold up other clients' locks. MAX_PENDING still limits how many small
-commands are pending, and how many of their entries are uncommitted.
+"""A command up to this size is exempt from MAX_PENDING_BYTES and MAX_UNCOMMITTED_BYTES.
+
+This way, one client's large values do not hold up other clients' locks. MAX_PENDING still limits
+how many small commands are pending, and how many of their entries are uncommitted.
 """
 
 MAX_BATCH_BYTES = 768 * 1024
-"""Limit on the total size of the commands in one batch. It lets a batch fit into one AppendEntries,
-even after base64 encoding. A command that exceeds the limit is proposed alone.
+"""Limit on the total size of the commands in one batch.
+
+It lets a batch fit into one AppendEntries, even after base64 encoding. A command that exceeds the
+limit is proposed alone.
 """
 
 MAX_DRAIN_BYTES = 2 * 1024 * 1024
-"""Limit on the commands that are proposed in one turn, in bytes; one larger command is proposed
-alone. Encoding, writing and sending this much takes about 20 ms. The rest follows in the next
-turns, after the heartbeats.
+"""Limit on the commands that are proposed in one turn, in bytes.
+
+One larger command is proposed alone. Encoding, writing and sending this many bytes takes about
+20 ms. The rest follows in the next turns, after the heartbeats.
 """
 
 
@@ -150,22 +157,26 @@ class Proposals:
         self._timestamper = timestamper
         self._revocations = revocations
         self._waits_until_applied = False
-        """Whether the proposals in ``_new`` must wait until the whole log is applied. Near a limit,
-        only then can the quota tell whether they fit. See :mod:`minicloud.node.quotas.quota`. A
-        precondition needs the same.
+        """Whether the proposals in ``_new`` must wait until the whole log is applied.
+
+        Near a limit, only then can the quota tell whether they fit. See
+        :mod:`minicloud.node.quotas.quota`. A precondition needs the same.
         """
         self._may_have_checks = False
-        """False if no proposal in ``_new`` has a precondition. It saves ordinary drains
-        a search.
+        """False if no proposal in ``_new`` has a precondition.
+
+        It saves ordinary drains a search.
         """
         self._new: list[_Proposal] = []
-        """Proposals not yet in the log. They wait here for the next drain, or until an election or
-        a leadership transfer has ended.
+        """Proposals not yet in the log.
+
+        They wait here for the next drain, or until an election or a leadership transfer has ended.
         """
         self._in_doubt: list[_Proposal] = []
-        """Proposals whose token may be about to be removed, see
-        :mod:`minicloud.node.writes.revocations`. They return to ``_new`` whenever entries are
-        applied, and at each tick.
+        """Proposals whose token may be about to be removed.
+
+        They return to ``_new`` whenever entries are applied, and at each tick. See
+        :mod:`minicloud.node.writes.revocations`.
         """
         self._batches: deque[_ProposalBatch] = deque()
         """Batches from this node's latest term as leader, in log order."""
@@ -244,9 +255,7 @@ class Proposals:
             self._append_first(len(self._new))
 
     def _check_tokens(self) -> None:
-        """Reject the new proposals whose token is gone, and set aside those whose token is in
-        doubt.
-        """
+        """Reject new proposals whose token is gone, and set aside those whose token is in doubt."""
         revocations = self._revocations
         removed_ahead: list[str] = []
         for proposal in self._take_new():
@@ -271,9 +280,7 @@ class Proposals:
             self._may_have_checks = True
 
     def _append_first(self, count: int) -> None:
-        """Append the first proposals of ``_new``, as far as the drain's size and the
-        quota allow.
-        """
+        """Append the first proposals of ``_new``, within the drain's size and the quota."""
         admitted, undecided = self._admit(self._take_for_one_drain(count))
         if undecided:
             self._new = undecided + self._new
@@ -282,8 +289,9 @@ class Proposals:
             self._append_batch(proposals)
 
     def _append_with_checks(self) -> None:
-        """Append the proposals ahead of the first check. If there are none, run a round
-        of checks.
+        """Append the proposals ahead of the first check.
+
+        If there are none, run a round of checks.
         """
         ahead = list(takewhile(lambda proposal: proposal.precondition is None, self._new))
         self._may_have_checks = len(ahead) < len(self._new)
@@ -297,8 +305,9 @@ class Proposals:
             self._waits_until_applied = True
 
     def _append_check_round(self) -> None:
-        """Run the checks at the head of ``_new``. Append those that pass, and the
-        plain proposals.
+        """Run the checks at the head of ``_new``.
+
+        Append those that pass, and the plain proposals.
         """
         check_round = CheckRound()
         passed = []
@@ -360,8 +369,9 @@ class Proposals:
         return self._admit_near_quota(new)
 
     def _admit_near_quota(self, new: list[_Proposal]) -> tuple[list[_Proposal], list[_Proposal]]:
-        """Reject the proposals that do not fit into the store. Returns the same as
-        :meth:`_admit`.
+        """Reject the proposals that do not fit into the store.
+
+        Returns the same as :meth:`_admit`.
         """
         if not self._quota.is_settled:
             return [], new
@@ -491,8 +501,9 @@ class Proposals:
         return max((now - proposal.started_s for proposal in appended or self._new), default=0.0)
 
     def give_up(self, index: int) -> None:
-        """Fail all proposals up to ``index``. This node will never apply their entries, so their
-        outcomes are unknown.
+        """Fail all proposals up to ``index``.
+
+        This node will never apply their entries, so their outcomes are unknown.
         """
         for batch in [*self._batches, *self._earlier_term_batches]:
             for position, proposal in enumerate(batch.proposals):
@@ -519,8 +530,9 @@ class Proposals:
         self.deliver()
 
     def _reject_overdue(self, now: float) -> None:
-        """Reject commands that timed out before they were proposed. Without a leader, they wait at
-        most NO_LEADER_TIMEOUT_S.
+        """Reject commands that timed out before they were proposed.
+
+        Without a leader, they wait at most NO_LEADER_TIMEOUT_S.
         """
         leads = self._raft.role is Role.LEADER
         # On the leader, a new proposal waits for earlier entries, a transfer or the next drain.
@@ -541,8 +553,9 @@ class Proposals:
         self._earlier_term_batches = [batch for batch in self._earlier_term_batches if any(batch.proposals)]
 
     def stop(self, why: Callable[[], NodeError] = NodeStopping) -> None:
-        """Fail all proposals that still wait. ``why`` creates the error for proposals not yet in
-        the log.
+        """Fail all proposals that still wait.
+
+        ``why`` creates the error for proposals not yet in the log.
         """
         self._requeue_in_doubt()
         self._fail(self._take_new(), why())

@@ -28,8 +28,9 @@ MAX_COMPACTION_INTERVAL_S = 600.0
 """Longest time between two CompactHistory commands, as long as any version has an age limit."""
 
 COMPACTIONS_PER_AGE = 64
-"""If the shortest ``RetentionRule.age_ms`` is small, this many CompactHistory commands are proposed
-within that age, but at most one every COUNT_S.
+"""How many CompactHistory commands are proposed within the shortest ``RetentionRule.age_ms``.
+
+This applies if that age is small. At most one command is proposed every COUNT_S.
 """
 
 RETRY_S = 1.0

@@ -1,5 +1,6 @@
-"""Makes each *turn* of the epoll reactor (Linux) cheaper. A turn is one iteration of the event
-loop.
+"""Makes each *turn* of the epoll reactor (Linux) cheaper.
+
+A turn is one iteration of the event loop.
 
 This lowers the latency of writes: a single write takes two turns on the leader, and one turn on
 each follower.
@@ -17,8 +18,9 @@ from typing import Any
 from twisted.logger import Logger
 
 _PRIVATE_NAMES = ("_poller", "_selectables", "_doReadOrWrite")
-"""The private attributes of the reactor that we use. If a later Twisted lacks one,
-``shorten_turns`` changes nothing.
+"""The private attributes of the reactor that we use.
+
+If a later Twisted lacks one, ``shorten_turns`` changes nothing.
 """
 
 _log = Logger(namespace="minicloud.service.event_loop")  # Users' log filters know this name.
@@ -43,8 +45,9 @@ class _Soon:
 
 
 def shorten_turns(reactor: Any) -> None:
-    """Replace the polling of an epoll reactor, and give it a method ``callSoon``. Other reactors
-    stay as they are.
+    """Replace the polling of an epoll reactor, and give it a method ``callSoon``.
+
+    Other reactors stay as they are.
 
     ``callSoon(function)`` is like ``callLater(0, function)``: the function runs after the events of
     the current poll. If ``callSoon`` is called outside of a poll, the function runs after the

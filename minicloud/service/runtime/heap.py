@@ -24,13 +24,17 @@ from minicloud.common.tasks import RepeatingTask
 from minicloud.service.runtime.memory_limit import has_address_limit
 
 REUSED_BLOCK_BYTES = 4 * 1024 * 1024
-"""A freed block below this size stays in the heap. That covers 1 MiB in base64, in a buffer with
-room to grow. A larger block gets its own pages, which glibc returns as soon as the block is freed.
+"""A freed block below this size stays in the heap.
+
+That covers 1 MiB in base64, in a buffer with room to grow. A larger block gets its own pages, which
+glibc returns as soon as the block is freed.
 """
 
 LIMITED_BLOCK_BYTES = 256 * 1024
-"""Replaces REUSED_BLOCK_BYTES under a ``ulimit``. Unless we set such a threshold, glibc raises its
-own over time, and then keeps tens of megabytes after many key listings.
+"""Replaces REUSED_BLOCK_BYTES under a ``ulimit``.
+
+Unless we set such a threshold, glibc raises its own over time, and then keeps tens of megabytes
+after many key listings.
 """
 
 SPARE_BYTES = 16 * 1024 * 1024
@@ -42,8 +46,9 @@ SWEPT_BLOCK_BYTES = tuple(kib * 1024 for kib in (2048, 1024, 512, 256, 128))
 """The sizes of the blocks that a sweep allocates, in this order."""
 
 MAX_SWEEP_S = 0.01
-"""A sweep allocates no more blocks after this much processor time. The next sweep gets further,
-because pages that are already dropped take almost no time.
+"""A sweep allocates no more blocks after this much processor time.
+
+The next sweep gets further, because pages that are already dropped take almost no time.
 """
 
 MAX_SWEPT_BLOCKS = 1000
@@ -96,8 +101,9 @@ class Heap:
             libc.free(block)
 
     def _drop_pages(self, block: int, size_bytes: int) -> None:
-        """Drop the pages that lie wholly within a block. The others also hold its
-        neighbours' data.
+        """Drop the pages that lie wholly within a block.
+
+        The others also hold its neighbours' data.
         """
         begin = (block // mmap.PAGESIZE + 1) * mmap.PAGESIZE
         end = (block + size_bytes) // mmap.PAGESIZE * mmap.PAGESIZE

@@ -17,39 +17,43 @@ except ImportError:  # Windows
 
 
 WANTED_FILES = 1024 if sys.platform == "darwin" else 10_240
-"""The limit of open files that we ask for. A much higher limit would let connections use up the
-memory. On macOS, Twisted uses ``select``, which can watch only 1024 files.
+"""The limit of open files that we ask for.
+
+A much higher limit would let connections use up the memory. On macOS, Twisted uses ``select``,
+which can watch only 1024 files.
 """
 
 FILES_WITHOUT_LIMIT = 512
-"""The limit of open files that we assume on Windows, which reports none. There, ``select`` can
-handle this many sockets.
+"""The limit of open files that we assume on Windows, which reports none.
+
+There, ``select`` can handle this many sockets.
 """
 
 OTHER_FILES = 150
 """File descriptors reserved for the data folder, peers, logging, name lookups, and health checks.
+
 The reserve also covers brief overshoots of the connection limit.
 """
 
 HTTP_SHARE = 0.75
-"""The share of descriptors that clients get, after subtracting OTHER_FILES. The rest is for
-forwarding requests to the leader.
+"""The share of descriptors that clients get, after subtracting OTHER_FILES.
+
+The rest is for forwarding requests to the leader.
 """
 
 
 @frozen
 class Allowance:
-    """How many connections this node may have open: from clients, and to forward requests to the
-    leader.
-    """
+    """How many connections this node may have open: from clients, and to forward to the leader."""
 
     clients: int
     forwards: int
 
 
 def allowance() -> Allowance:
-    """Raise the limit of open files as far as allowed, and return how many connections it leaves
-    for HTTP.
+    """Raise the limit of open files as far as allowed.
+
+    Return how many connections that limit leaves for HTTP.
     """
     available = max(8, _raised_limit() - OTHER_FILES)
     clients = int(available * HTTP_SHARE)

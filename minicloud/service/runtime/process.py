@@ -44,8 +44,9 @@ _log = Logger(namespace="minicloud.service.process")  # Users' log filters know 
 
 
 def start_in_background(parent: Any, reactor: Any) -> None:
-    """Fork, and continue in the child process. Set twistd's ``nodaemon`` option, so that twistd
-    does not fork again.
+    """Fork, and continue in the child process.
+
+    Set twistd's ``nodaemon`` option, so that twistd does not fork again.
 
     The original process waits until the child's reactor runs, and then exits with status 0. If the
     child exits earlier, the original process exits with the child's status.
@@ -86,8 +87,10 @@ def _detach(writing: int) -> None:
 
 
 def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[], object]) -> None:
-    """Let SIGHUP and SIGUSR1 reopen the log file, if there is one. Without a handler, they would
-    end the process. After SIGHUP, ``on_hangup`` is called, so that its lines reach the new file.
+    """Let SIGHUP and SIGUSR1 reopen the log file, if there is one.
+
+    Without a handler, they would end the process. After SIGHUP, ``on_hangup`` is called, so that
+    its lines reach the new file.
     """
 
     def reopen() -> None:
@@ -130,15 +133,18 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers. Call this in the main thread after the reactor has started, or the
-        reactor would overwrite them.
+        """Install the handlers.
+
+        Call this in the main thread after the reactor has started, or the reactor would overwrite
+        them.
         """
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 
     def received(self, number: int, frame: FrameType | None) -> None:
-        """Handle a signal. A handler may interrupt any code, so the graceful shutdown is scheduled
-        on the reactor.
+        """Handle a signal.
+
+        A handler may interrupt any code, so the graceful shutdown is scheduled on the reactor.
         """
         if self._is_stopping:
             self._exit_at_once(SIGNAL_EXIT_BASE + number)

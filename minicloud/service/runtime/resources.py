@@ -17,8 +17,9 @@ from minicloud.common.status import RaftStatusDocument
 from minicloud.storage.fs.files import is_set_aside
 
 FRESH_S = 1.0
-"""How long a measurement is cached. Measuring lists the data folder, and anybody may request the
-status as often as they like.
+"""How long a measurement is cached.
+
+Measuring lists the data folder, and anybody may request the status as often as they like.
 """
 
 
@@ -74,9 +75,7 @@ class ResourceMeter:
 
 
 def disk_size(data_dir: Path) -> int:
-    """Return the size of the disk that has the data folder, or will have it, in bytes; 0 if that is
-    unknown.
-    """
+    """Return the size of the disk that has or will have the data folder, in bytes; 0 if unknown."""
     for folder in (data_dir, *data_dir.absolute().parents):
         with suppress(OSError):
             return shutil.disk_usage(folder).total
@@ -120,7 +119,8 @@ if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
 else:
 
     def _resident_bytes() -> int:
-        """Return this process's resident memory. Raises OSError, for example on a system without
-        ``/proc``.
+        """Return this process's resident memory.
+
+        Raises OSError, for example on a system without ``/proc``.
         """
         return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE

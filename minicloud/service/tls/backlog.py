@@ -26,8 +26,9 @@ LONG_WAIT_S = 0.25
 """Clients are served in order until one has waited this long. Usual timeouts are much longer."""
 
 MAX_WAITING = 1024
-"""Limit on the waiting clients, and on those that one ``accept`` skips. Taking or skipping this
-many takes about 10 ms. Further clients stay in the system's backlog.
+"""Limit on the waiting clients, and on those that one ``accept`` skips.
+
+Taking or skipping this many takes about 10 ms. Further clients stay in the system's backlog.
 """
 
 _TCP_ESTABLISHED = b"\x01"

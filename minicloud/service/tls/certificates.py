@@ -36,15 +36,19 @@ _WILDCARD_NAME = re.compile(r"\*(\.[a-z0-9-]+){2,}")
 """As in OpenSSL, ``*`` stands for the whole first label, and at least two labels must follow."""
 
 WARNING_SHARE = 1 / 3
-"""The expiry warnings begin when this share of a certificate's lifetime is left, but at most
-CERTIFICATE_WARNING_S before it expires. Automatic renewal tools have renewed it by then.
+"""The expiry warnings begin when this share of a certificate's lifetime is left.
+
+Automatic renewal tools have renewed the certificate by then. The warnings begin at most
+CERTIFICATE_WARNING_S before it expires.
 """
 
 _Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 Flaw = str
-"""The kind of a flaw. The message about a flaw may contain a date, but its kind does not. So we can
-check by kind whether two certificates have the same flaw.
+"""The kind of a flaw.
+
+The message about a flaw may contain a date, but its kind does not. So we can check by kind whether
+two certificates have the same flaw.
 """
 
 EXPIRED: Flaw = "expired"
@@ -56,8 +60,10 @@ Usages = Mapping[str, x509.ObjectIdentifier]
 
 FOR_HTTPS = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
 FOR_PEERS = FOR_HTTPS | {"clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
-"""The extended key usages that a certificate needs. A peer certificate needs both, because a node
-both accepts connections from its peers and connects to them.
+"""The extended key usages that a certificate needs.
+
+A peer certificate needs both, because a node both accepts connections from its peers and connects
+to them.
 """
 
 
@@ -70,9 +76,7 @@ class CertificateExpiry:
 
     @classmethod
     def of(cls, certificates: Sequence[x509.Certificate]) -> CertificateExpiry:
-        """Return when the first of these certificates expires, and when the first warning is
-        due.
-        """
+        """Return the earliest expiry of these certificates, and when the first warning is due."""
         ends = []
         warning_times = []
         for certificate in certificates:
@@ -91,8 +95,9 @@ class Chain:
     authorities: list[x509.Certificate]
     """The CAs that ``cryptography`` can parse, for checking dates and usages."""
     authority_pems: list[bytes]
-    """All certificates of the CA file, for OpenSSL. The list is empty if the node uses the system's
-    CAs.
+    """All certificates of the CA file, for OpenSSL.
+
+    The list is empty if the node uses the system's CAs.
     """
 
     @classmethod
@@ -127,8 +132,7 @@ class Chain:
     def flaws(
         self, now: float, name: str, has_name: Callable[[x509.Certificate], bool], usages: Usages
     ) -> dict[Flaw, str]:
-        """Return the reasons why a client or peer would reject the certificate at the Unix time
-        ``now``.
+        """Return why a client or peer would reject the certificate at the Unix time ``now``.
 
         Each text completes a sentence that begins with "the certificate".
         """

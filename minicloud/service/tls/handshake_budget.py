@@ -18,8 +18,10 @@ from contextlib import ContextDecorator
 from minicloud.http.limits import ACCEPTED_PER_TURN, MIN_TLS_ACCEPTED_PER_TURN, TLS_HANDSHAKE_SHARE
 
 MAX_BALANCE_S = 1.0 * TLS_HANDSHAKE_SHARE
-"""The limit on both savings and debt: the share of one second. So an idle hour does not pay for a
-flood of handshakes, and a flood does not slow down new clients for long after it has ended.
+"""The limit on both savings and debt: the share of one second.
+
+So an idle hour does not pay for a flood of handshakes, and a flood does not slow down new clients
+for long after it has ended.
 """
 
 

@@ -30,8 +30,10 @@ class HttpsConnections:
     """Sets up TLS for each connection to the HTTP port."""
 
     context: ssl.SSLContext
-    """The current TLS context. The owner replaces it when the certificate files are renewed.
-    Connections that are already open keep their old context.
+    """The current TLS context.
+
+    The owner replaces it when the certificate files are renewed. Connections that are already open
+    keep their old context.
     """
     budget: HandshakeBudget = field(factory=HandshakeBudget)
 
@@ -56,8 +58,7 @@ def server_tls(tls: TlsSettings) -> HttpsConnections | None:
 
 
 def authority_pem(tls: TlsSettings) -> bytes:
-    """Return the CA certificates for HTTPS requests to other members; empty to use the system's
-    CAs.
+    """Return the CA certificates for HTTPS requests to other members; empty to use the system's.
 
     Raises StartError if the file is invalid.
     """

@@ -80,8 +80,9 @@ def publish(files: Files, path: str) -> None:
 
 
 def replace_atomically(files: Files, path: str, data: bytes, *, insist: bool = True) -> None:
-    """Replace the content of a file atomically, or create the file. Returns once the change is on
-    disk.
+    """Replace the content of a file atomically, or create the file.
+
+    Returns once the change is on disk.
 
     A caller that tries again later does not ``insist``, see ``Files.rename``.
 

@@ -1,5 +1,6 @@
-"""The interface through which storage uses files. Real and simulated files follow the same
-contract.
+"""The interface through which storage uses files.
+
+Real and simulated files follow the same contract.
 
 Paths are relative to the data folder, with ``/`` between the parts; ``""`` is the data folder
 itself. Every method raises :class:`OSError` if the system call fails, and ValueError on a closed
@@ -13,8 +14,9 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 KEPT_DAMAGED = 3
-"""How many folders of damaged data are kept. Older ones are removed, so that they do not fill the
-disk.
+"""How many folders of damaged data are kept.
+
+Older ones are removed, so that they do not fill the disk.
 """
 
 _ASIDE = re.compile(r"damaged-([0-9]{1,9})")
@@ -24,13 +26,15 @@ class AppendFile(Protocol):
     """A file open for writing at its end."""
 
     def write(self, data: bytes) -> None:
-        """Append all of ``data``, in one system call if possible. After an error, any part of the
-        data may have been written.
+        """Append all of ``data``, in one system call if possible.
+
+        After an error, any part of the data may have been written.
         """
 
     def write_at(self, offset: int, data: bytes) -> None:
-        """Like :meth:`write`, but at ``offset``. Overwrites existing bytes, and extends the file if
-        necessary.
+        """Like :meth:`write`, but at ``offset``.
+
+        Overwrites existing bytes, and extends the file if necessary.
         """
 
     def sync(self) -> None:
@@ -59,13 +63,15 @@ class ReadFile(Protocol):
     """A file open for reading. It stays readable while others append to it."""
 
     def read(self, offset: int, length: int) -> bytes:
-        """Return ``length`` bytes, starting at ``offset``. Returns fewer only if the file ends
-        first.
+        """Return ``length`` bytes, starting at ``offset``.
+
+        Returns fewer only if the file ends first.
         """
 
     def drop_cache(self, offset: int, length: int) -> None:
-        """Ask the system to read that part from the disk next time. Only Linux is known
-        to comply.
+        """Ask the system to read that part from the disk next time.
+
+        Only Linux is known to comply.
         """
 
     def size(self) -> int:
@@ -79,8 +85,9 @@ class Lock(Protocol):
     """A lock that is held."""
 
     def release(self) -> None:
-        """Release the lock; the system also does so when the process ends. Releasing twice does
-        nothing.
+        """Release the lock; the system also does so when the process ends.
+
+        Releasing twice does nothing.
         """
 
 
@@ -91,20 +98,23 @@ class Files(Protocol):
         """Return the path as messages show it, with the data folder in front."""
 
     def make_dir(self, path: str) -> None:
-        """Create a folder if it is missing. Only its owner can read a new folder. Returns once the
-        folder is on disk.
+        """Create a folder if it is missing.
+
+        Only its owner can read a new folder. Returns once the folder is on disk.
 
         For the data folder (``""``), also create missing parents.
         """
 
     def check_private(self) -> None:
-        """Raise UnsafeFolder if another user can change the folder's content, or if it contains a
-        symbolic link.
+        """Raise UnsafeFolder if another user can change the folder's content.
+
+        Also raise it if the folder contains a symbolic link.
         """
 
     def lock(self, path: str) -> Lock | None:
-        """Lock a file, and create it if it is missing. Returns None if this process or another one
-        holds the lock.
+        """Lock a file, and create it if it is missing.
+
+        Returns None if this process or another one holds the lock.
         """
 
     def exists(self, path: str) -> bool:
@@ -151,6 +161,7 @@ class Files(Protocol):
 
     def set_aside(self, names: Sequence[str]) -> str:
         """Move these files and folders into a new folder ``damaged-<number>``; return its path.
+
         Skips missing names.
 
         The files must be closed. Only the newest KEPT_DAMAGED ``damaged-*`` folders are kept.
@@ -164,9 +175,7 @@ def is_set_aside(name: str) -> bool:
 
 
 def plan_aside(names: Iterable[str]) -> tuple[str, list[str]]:
-    """Return the name of the next folder for damaged data, and the names of the old ones
-    to remove.
-    """
+    """Return the name of the next folder for damaged data, and those of the old ones to remove."""
     numbers = sorted(int(match[1]) for name in names if (match := _ASIDE.fullmatch(name)) is not None)
     surplus = numbers[: max(0, len(numbers) + 1 - KEPT_DAMAGED)]
     return f"damaged-{(numbers or [0])[-1] + 1}", [f"damaged-{number}" for number in surplus]

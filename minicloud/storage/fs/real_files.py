@@ -34,22 +34,25 @@ _CLOSE_ON_EXEC = getattr(os, "O_CLOEXEC", 0) | getattr(os, "O_NOINHERIT", 0)
 _LOCK_HELD_ERRNOS = frozenset({errno.EACCES, errno.EAGAIN, errno.EDEADLK, errno.EWOULDBLOCK})
 _CANNOT_SYNC_FOLDER_ERRNOS = frozenset({errno.EINVAL, errno.ENOTSUP})
 _NO_FULL_SYNC_ERRNOS = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY})
-"""On macOS, these errors mean that the file system does not support ``F_FULLFSYNC``. Network shares
-are an example.
+"""On macOS, these errors mean that the file system does not support ``F_FULLFSYNC``.
+
+Network shares are an example.
 """
 
 _MOVE_FLAGS = 0x1 | 0x8
 """For Windows: ``MOVEFILE_REPLACE_EXISTING`` and ``MOVEFILE_WRITE_THROUGH``."""
 
 _DESCRIPTOR_PAUSE_S = 0.01
-"""Pause between attempts to get a file descriptor. It is short, because other processes compete for
-free descriptors.
+"""Pause between attempts to get a file descriptor.
+
+It is short, because other processes compete for free descriptors.
 """
 
 RESERVED_FILES = 8
-"""How many file descriptors are reserved for the data folder. Without a reserve, client connections
-could take every descriptor. The reserve is enough for two log segments and for the snapshots that
-are being written, received and sent.
+"""How many file descriptors are reserved for the data folder.
+
+Without a reserve, client connections could take every descriptor. The reserve is enough for two log
+segments and for the snapshots that are being written, received and sent.
 """
 
 
@@ -273,8 +276,9 @@ def _others_may_write(found: os.stat_result) -> bool:
 
 
 def _keeps_modes(folder: Path) -> bool:
-    """Return whether the file system stores file modes. Some mounted file systems show the same
-    mode for every file.
+    """Return whether the file system stores file modes.
+
+    Some mounted file systems show the same mode for every file.
     """
     with tempfile.TemporaryFile(dir=folder) as private:
         return not _others_may_write(os.fstat(private.fileno()))
@@ -318,8 +322,10 @@ class RealFiles:
                 _sync_folder(new.parent)
 
     def check_private(self, keeps_modes: Callable[[Path], bool] | None = None) -> None:
-        """See Files. Group write access is allowed: the group often has only one user, or exists
-        only to share a volume.
+        """See Files.
+
+        Group write access is allowed: the group often has only one user, or exists only to share a
+        volume.
 
         ``data_dir`` itself may be a symbolic link. On Windows, only links are checked, because file
         modes do not show who has access.

@@ -31,18 +31,23 @@ from minicloud.storage.wal.terms import TermRuns
 FIRST_SEGMENT = 1
 
 AHEAD_BYTES = 256 * 1024
-"""How much space is preallocated at a time, by writing zeros after the last record. This is enough
-for about 1,500 small writes. Writing the zeros takes up to 2 ms and slows down the next sync.
+"""How much space is preallocated at a time, by writing zeros after the last record.
+
+This is enough for about 1,500 small writes. Writing the zeros takes up to 2 ms and slows down the
+next sync.
 """
 
 LARGE_RECORD_BYTES = AHEAD_BYTES // 4
-"""No space is preallocated after a record of this size. The zeros would serve only a few more such
-records, and would nearly double the bytes that are written.
+"""No space is preallocated after a record of this size.
+
+The zeros would serve only a few more such records, and would nearly double the bytes that are
+written.
 """
 
 _MARK = b""
-"""Payload of a mark: the empty record that a clean close writes, see
-:mod:`minicloud.storage.wal.segment`.
+"""Payload of a mark: the empty record that a clean close writes.
+
+See :mod:`minicloud.storage.wal.segment`.
 """
 
 
@@ -80,14 +85,17 @@ class Log:
         self._synced = 0
         """How many bytes of the newest segment are synced to disk."""
         self._proven = 0
-        """The last value of ``_synced`` that was written into the segment itself, in its header or
-        as a proven offset. After a restart, only this many bytes are known to be synced.
+        """The last value of ``_synced`` that was written into the segment itself.
+
+        It is in the segment's header, or was written as a proven offset. After a restart, only this
+        many bytes are known to be synced.
         """
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None
-        """The content of the newest segment, if :meth:`resume` has found that this segment must not
-        be written to. The next append then starts a new segment.
+        """The content of the newest segment, if that segment must not be written to.
+
+        :meth:`resume` finds that out. The next append then starts a new segment.
         """
         self.on_damage: Callable[[Segment], None] = lambda segment: None
         """Called with a segment that has lost records, see :meth:`check_end`."""
@@ -196,9 +204,7 @@ class Log:
             self.on_damage(self._segments[-1])
 
     def holds(self, index: int, term: int) -> bool:
-        """Return whether the log has, or had before compaction, an entry with that index
-        and term.
-        """
+        """Return whether the log has, or had before compaction, an entry of that index and term."""
         return self._terms.holds(index, term)
 
     def append(self, entries: Sequence[Entry], encoded: bytes) -> None:
@@ -222,8 +228,9 @@ class Log:
         self._note(entries)
 
     def _write(self, newest: Segment, data: bytes) -> None:
-        """Append a record. If a small one uses up the preallocated space, try to
-        preallocate more.
+        """Append a record.
+
+        If a small one uses up the preallocated space, try to preallocate more.
         """
         end = newest.size + len(data)
         needs_zeros = end > self._zeroed and len(data) < LARGE_RECORD_BYTES
@@ -283,8 +290,9 @@ class Log:
         self._synced = self._segments[-1].size
 
     def begin_segment(self) -> None:
-        """Start a new segment, unless the newest has no entries. Raises DiskUnavailable: nothing
-        changed.
+        """Start a new segment, unless the newest has no entries.
+
+        Raises DiskUnavailable: nothing changed.
         """
         self.sync()
         newest = self._segments[-1]
@@ -306,8 +314,9 @@ class Log:
             self._discard([self._segments.pop(0).path])
 
     def prepare_restart(self, next_index: int) -> Segment:
-        """Write the first segment of a new, empty log under a temporary name. Pass the result to
-        :meth:`restart`.
+        """Write the first segment of a new, empty log under a temporary name.
+
+        Pass the result to :meth:`restart`.
 
         The two steps are separate so that a full disk is noticed here, before anything has changed.
 
@@ -317,8 +326,9 @@ class Log:
         return self._prepare(SegmentHeader(next_index, starts_log=True))
 
     def restart(self, new: Segment) -> None:
-        """Replace the log atomically with the result of :meth:`prepare_restart`. Returns once the
-        change is on disk.
+        """Replace the log atomically with the result of :meth:`prepare_restart`.
+
+        Returns once the change is on disk.
         """
         # This comes first so that, if it fails, the object still describes the old segments.
         self._begin(new)

@@ -57,14 +57,17 @@ class LogContent:
         return 0 <= position < len(self.entries) and self.entries[position].term == term
 
     def continues(self, snapshot: SnapshotMeta) -> bool:
-        """Return whether the log continues from the end of that snapshot (paper, figure 13, steps 6
-        and 7).
+        """Return whether the log continues from the end of that snapshot.
+
+        See the paper, figure 13, steps 6 and 7.
         """
         return self.first_index == snapshot.index + 1 or self.holds(snapshot.index, snapshot.term)
 
     def put(self, entries: Sequence[Entry]) -> bool:
-        """Add entries. They replace all entries at or after ``entries[0].index``. Returns False if
-        they would leave a gap.
+        """Add entries.
+
+        They replace all entries at or after ``entries[0].index``. Returns False if they would leave
+        a gap.
         """
         index = entries[0].index
         if index > self.next_index or entries[-1].index != index + len(entries) - 1:
@@ -141,8 +144,9 @@ def _read_segments(files: Files, numbers: list[int], snapshot: SnapshotMeta | No
 
 
 def _read_headers(files: Files, numbers: list[int]) -> dict[int, tuple[SegmentHeader, int]]:
-    """Read the segment headers, newest first, until one has ``starts_log``. The segments before
-    that one are obsolete.
+    """Read the segment headers, newest first, until one has ``starts_log``.
+
+    The segments before that one are obsolete.
     """
     headers: dict[int, tuple[SegmentHeader, int]] = {}
     for number in reversed(numbers):

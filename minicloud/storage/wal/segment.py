@@ -59,8 +59,9 @@ from minicloud.wire.limits import MAX_MANY_BYTES
 LOG_FOLDER = "log"
 
 LOG_VERSION = 2
-"""Version of new segments. In version 1 each record holds one entry, and no space is
-preallocated.
+"""Version of new segments.
+
+In version 1 each record holds one entry, and no space is preallocated.
 """
 
 _KIND = "log"
@@ -69,8 +70,9 @@ _NO_HEADER = bytes(HEADER_BYTES)
 _UNWRITTEN = bytes(12)
 """Only preallocated space has this many zeros in a row. Entries are JSON, which has none."""
 _SECTOR_BYTES = 512
-"""The smallest unit that a disk writes completely or not at all; larger sectors are multiples of
-it.
+"""The smallest unit that a disk writes completely or not at all.
+
+Larger sectors are multiples of it.
 """
 _HEADER_READ_BYTES = 4096
 """Upper bound on the size of the first line plus the header."""
@@ -78,8 +80,9 @@ _ENTRY_FRAME_BYTES = 2048
 """Upper bound on the size of an encoded entry without its command."""
 _NAME = re.compile(r"([0-9]{16})\.log")
 _POSSIBLE_RECORD = re.compile(rb"\x00(?!\x00{11})")
-"""Matches where a record can begin: at a zero byte, the high byte of its length. It does not match
-at twelve zeros in a row, which are unwritten space.
+"""Matches where a record can begin: at a zero byte, the high byte of its length.
+
+It does not match at twelve zeros in a row, which are unwritten space.
 """
 
 assert MAX_MANY_BYTES + _ENTRY_FRAME_BYTES + _PROVEN_BYTES <= MAX_PAYLOAD_BYTES, "the largest entry fits"
@@ -90,16 +93,19 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """The log index at which this segment begins. Entries copied from the previous segment count as
-    part of this one.
+    """The log index at which this segment begins.
+
+    Entries copied from the previous segment count as part of this one.
     """
     previous_bytes: int = 0
-    """How many bytes of the previous segment are valid. Any records after those bytes were torn, or
-    were copied to this segment.
+    """How many bytes of the previous segment are valid.
+
+    Any records after those bytes were torn, or were copied to this segment.
     """
     carried_bytes: int = 0
-    """Size of the records that were copied from the previous segment. They were synced together
-    with this header.
+    """Size of the records that were copied from the previous segment.
+
+    They were synced together with this header.
     """
     starts_log: bool = False
     """Whether the log starts here, at ``next_index``. Earlier segments are then obsolete."""
@@ -115,8 +121,9 @@ class Segment:
     size: int
     """How many bytes of the segment are valid."""
     first_index: int
-    """The log index at which the segment begins. It is lowered if a record replaces entries before
-    that index.
+    """The log index at which the segment begins.
+
+    It is lowered if a record replaces entries before that index.
     """
 
     @property
@@ -176,8 +183,9 @@ def new_segment(number: int, header: SegmentHeader, carried: Iterable[bytes] = (
 
 
 def encode_records(number: int, offset: int, proven: int, payloads: Iterable[bytes]) -> bytes:
-    """Encode payloads as records to be written at ``offset`` of segment ``number``. An empty
-    payload makes a mark.
+    """Encode payloads as records to be written at ``offset`` of segment ``number``.
+
+    An empty payload makes a mark.
 
     ``proven`` is how many bytes of the segment are synced now.
     """
@@ -226,8 +234,9 @@ class SegmentChecker:
         """The position of ``_pending`` in the file."""
 
     def feed(self, data: bytes) -> None:
-        """Check the next piece. The first must hold the first line. Raises Damaged or
-        UnsupportedFormat.
+        """Check the next piece.
+
+        The first must hold the first line. Raises Damaged or UnsupportedFormat.
         """
         segment = self._segment
         position = 0 if self._offset else check_magic(data, _KIND, segment.path, _version_of(data))
@@ -275,9 +284,7 @@ def read_older_segment(files: Files, number: int, start: int, size: int) -> Segm
 
 
 def is_unfinished(files: Files, number: int, size: int) -> bool:
-    """Return whether a segment with ``size`` valid bytes was copied before they were
-    all written.
-    """
+    """Return whether a segment with ``size`` valid bytes was copied before all were written."""
     data = read_all(files, segment_path(number))[:size]
     return len(data) < size or _UNWRITTEN in data
 
@@ -302,8 +309,9 @@ def read_newest_segment(files: Files, number: int, header: SegmentHeader, start:
 
 
 def _read_records(data: memoryview, number: int, content: SegmentContent) -> BadFrame | None:
-    """Read records into ``content``, starting at ``content.end``. Return the first error, or None
-    if all records are valid.
+    """Read records into ``content``, starting at ``content.end``.
+
+    Return the first error, or None if all records are valid.
     """
     position = content.end
     while position < len(data):
@@ -328,8 +336,9 @@ def _proven(payload: memoryview) -> int:
 
 
 def _is_torn(data: memoryview, number: int, bad: int) -> bool:
-    """Return whether the invalid record at offset ``bad`` can be a torn write (see the top of this
-    file).
+    """Return whether the invalid record at offset ``bad`` can be a torn write.
+
+    See the top of this file.
     """
     first_later = 0
     for position, payload in _later_records(data, number, bad):
@@ -366,8 +375,9 @@ def _plausible_record(data: memoryview, position: int, number: int) -> memoryvie
 
 
 def _misses_a_sector(data: memoryview, start: int, end: int) -> bool:
-    """Return whether a sector in ``data[start:end]`` is all zeros. The first and last sector may be
-    partial.
+    """Return whether a sector in ``data[start:end]`` is all zeros.
+
+    The first and last sector may be partial.
     """
     while start < end:
         sector_end = min(end, (start // _SECTOR_BYTES + 1) * _SECTOR_BYTES)

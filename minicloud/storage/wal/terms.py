@@ -39,9 +39,7 @@ class TermRuns:
         self._first_index = min(self._first_index, index)
 
     def holds(self, index: int, term: int) -> bool:
-        """Return whether the log has, or had before compaction, an entry with that index
-        and term.
-        """
+        """Return whether the log has, or had before compaction, an entry of that index and term."""
         if not self._first_index <= index < self.next_index:
             return False
         return self._terms[bisect_right(self._starts, index) - 1] == term

@@ -31,8 +31,10 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     key: str
     """The whole key, with its prefix."""
     value: str | UnsetType = UNSET
-    """The value, if it is valid UTF-8. With ``keys_only``, it is included only if it is no longer
-    than ``values_up_to``."""
+    """The value, if it is valid UTF-8.
+
+    With ``keys_only``, it is included only if it is no longer than ``values_up_to``.
+    """
     value_base64: bytes | UnsetType = UNSET
     """Replaces ``value`` if the value is not valid UTF-8."""
     size_bytes: int | UnsetType = UNSET
@@ -160,8 +162,9 @@ def check_key(key: str) -> None:
 
 
 def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> bytes:
-    """Return the value from ``value`` or ``value_base64``, exactly one of which must be set. Raises
-    Problem (400 or 413).
+    """Return the value from ``value`` or ``value_base64``, exactly one of which must be set.
+
+    Raises Problem (400 or 413).
     """
     if (text is None) == (raw is None):
         raise Code.BAD_BODY("expected either value or value_base64")

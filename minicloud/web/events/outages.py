@@ -16,8 +16,10 @@ class Outage:
     since: float
     """When the outage began, in seconds since the epoch."""
     is_exact: bool
-    """True if this node saw the member up until the time ``since``. If False, the member was
-    already down when this node first got news of it, so the outage may have begun earlier.
+    """True if this node saw the member up until the time ``since``.
+
+    If False, the member was already down when this node first got news of it, so the outage may
+    have begun earlier.
     """
 
 

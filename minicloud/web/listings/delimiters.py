@@ -1,5 +1,6 @@
-"""Listings with a delimiter: keys are *rolled up* into the prefix that they share, like files into
-folders. An *entry* of a listing is either a key or such a prefix.
+"""Listings with a delimiter, which *roll up* keys into the prefix that they share.
+
+This is like grouping files into folders. An *entry* of a listing is either a key or such a prefix.
 
 With the delimiter ``/`` and the prefix ``users/``, the key ``users/ann`` is an entry of its own.
 All keys that begin with ``users/ops/`` are one entry, ``users/ops/``; this includes the key
@@ -40,16 +41,15 @@ def entries(store: Store | EarlierKeys, keys: KeyRange, delimiter: str) -> Itera
 
 
 def rolled_up_into(key: str, prefix: str, delimiter: str) -> str | None:
-    """Return the prefix into which a key is rolled up, or None if the key is an entry of
-    its own.
-    """
+    """Return the prefix into which a key is rolled up, or None if it is an entry of its own."""
     position = key.find(delimiter, len(prefix)) if delimiter else -1
     return None if position < 0 else key[: position + len(delimiter)]
 
 
 def beyond(keys: KeyRange, rolled_up: str) -> KeyRange | None:
-    """Skip all keys that begin with ``rolled_up``, and return the rest of the range. Return None if
-    no key can follow them.
+    """Skip all keys that begin with ``rolled_up``, and return the rest of the range.
+
+    Return None if no key can follow them.
     """
     end = end_of_prefix(rolled_up)
     return None if end is None else evolve(keys, start=max(keys.start, end))

@@ -60,11 +60,15 @@ class GapDocument(Struct, gc=False):
     key: str
     """The whole key, with its prefix."""
     kind: Literal["older", "repeats"]
-    """``older``: the versions before ``revision`` are gone. ``repeats``: the only lost versions are
-    writes that repeated the same value."""
+    """``older``: the versions before ``revision`` are gone.
+
+    ``repeats``: the only lost versions are writes that repeated the same value.
+    """
     revision: int
-    """For ``older``: the oldest version that is still kept. For ``repeats``: the version whose
-    value the lost writes repeated."""
+    """For ``older``: the oldest version that is still kept.
+
+    For ``repeats``: the version whose value the lost writes repeated.
+    """
     time: str | None
     """The time of that revision in RFC 3339. Null if it is unknown."""
 
@@ -92,8 +96,10 @@ class HistoryDocument(Struct):
     forgotten: list[ForgottenDocument]
     """The calls of ``POST /forget`` that concern these keys, the newest first."""
     complete_since: int
-    """The history is complete after this revision. Keys that were deleted up to this revision may
-    be missing."""
+    """The history is complete after this revision.
+
+    Keys that were deleted up to this revision may be missing.
+    """
     revision: int
     """The store's revision when it was read."""
     next_cursor: str | None

@@ -23,14 +23,16 @@ from minicloud.web.route_config import WebSettings
 from minicloud.web.routing import Access
 
 MEMBER_PROOF = b"minicloud-member-proof"
-"""Name of the header that proves that a member forwarded the request. Its value is
-``WebSettings.member_proof``.
+"""Name of the header that proves that a member forwarded the request.
+
+Its value is ``WebSettings.member_proof``.
 """
 
 JOIN_PROOFS = b"minicloud-join-proofs"
-"""Name of the header in which a joining node sends one member proof for each of its secrets,
-separated by commas. The header is missing if the request comes from an operator, or from a node of
-release 0.5.
+"""Name of the header in which a joining node sends one member proof for each of its secrets.
+
+Commas separate the proofs. The header is missing if the request comes from an operator, or from a
+node of release 0.5.
 """
 
 _OWN_SITES = frozenset((b"same-origin", b"none"))
@@ -48,13 +50,17 @@ _HOST_NAME = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
 
 
 _SECRET_MARK = b"mc_"
-"""The secret of every application token begins with this prefix. An unknown token that lacks the
-prefix cannot be a newly created token, so it is rejected without asking the leader.
+"""The secret of every application token begins with this prefix.
+
+An unknown token that lacks the prefix cannot be a newly created token, so it is rejected without
+asking the leader.
 """
 
 _SECRET_BYTES = 32
-"""The number of random bytes in a secret. A secret of this length cannot be found from its hash by
-brute force, so neither a salt nor a deliberately slow hash function is needed.
+"""The number of random bytes in a secret.
+
+A secret of this length cannot be found from its hash by brute force, so neither a salt nor a
+deliberately slow hash function is needed.
 """
 
 
@@ -72,8 +78,9 @@ def digest_of(secret: bytes) -> bytes:
 
 
 def host_of(authority: str) -> str | None:
-    """Return the host of ``host[:port]``, in lower case and without brackets; None if the text is
-    malformed.
+    """Return the host of ``host[:port]``, in lower case and without brackets.
+
+    Return None if the text is malformed.
     """
     match = _HOST.fullmatch(authority)
     return None if match is None else match[1].strip("[]").lower().rstrip(".")
@@ -94,8 +101,10 @@ class AccessControl:
     def __init__(self, settings: WebSettings, node: Node) -> None:
         self._node = node
         self._digests: dict[bytes, bytes] = {}
-        """Maps each accepted ``Authorization`` value to the hash of its secret. Hashing on every
-        request would slow down a GET."""
+        """Maps each accepted ``Authorization`` value to the hash of its secret.
+
+        Hashing on every request would slow down a GET.
+        """
         self.use([settings.auth_token], [settings.member_proof])
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()

@@ -24,8 +24,10 @@ _OVERRIDES = (b"x-http-method-override", b"x-http-method", b"x-method-override")
 """Some clients use these headers to ask for a different method than the one in the request line."""
 
 _NO_CODING = frozenset((b"identity", b"utf-8", b"utf8"))
-"""Values of ``Content-Encoding`` that mean an uncompressed body. Many programs put their character
-set into this header by mistake."""
+"""Values of ``Content-Encoding`` that mean an uncompressed body.
+
+Many programs put their character set into this header by mistake.
+"""
 
 CHECKED_HEADERS = frozenset(
     (
@@ -38,8 +40,10 @@ CHECKED_HEADERS = frozenset(
         *_OVERRIDES,
     )
 )
-"""A request needs ``check_headers`` only if it has one of these headers, or an Idempotency-Key that
-its route does not declare."""
+"""The headers that make ``check_headers`` necessary for a request.
+
+The only other reason is an Idempotency-Key that the request's route does not declare.
+"""
 
 
 def check_headers(request: KvRequest, declared: Declaration) -> None:
@@ -108,8 +112,9 @@ def _items(headers: Headers, name: bytes) -> set[bytes]:
 
 
 def prefers(headers: Headers, content_type: bytes) -> bool:
-    """Return whether ``Accept`` names a content type, and does not rank JSON higher (RFC 9110,
-    section 12.5.1).
+    """Return whether ``Accept`` names a content type, and does not rank JSON higher.
+
+    See RFC 9110, section 12.5.1.
     """
     accept = headers.get(b"accept", b"").lower()
     if content_type not in accept:
@@ -123,8 +128,9 @@ def prefers(headers: Headers, content_type: bytes) -> bool:
 _REVISION_TAG = re.compile(rb'"(0|[1-9][0-9]{0,18})"')
 _BARE_REVISION = re.compile(rb"[0-9]{1,19}")
 _ENTITY_TAG = re.compile(rb'[ \t]*(?:(W/)?"([!#-~\x80-\xff]*)"[ \t]*)?(?:,|$)')
-"""Matches one element of a list of entity tags. The element may be empty (RFC 9110, sections 5.6.1
-and 8.8.3).
+"""Matches one element of a list of entity tags.
+
+The element may be empty (RFC 9110, sections 5.6.1 and 8.8.3).
 
 The trailing whitespace must stay inside the optional group. Otherwise, the regex would backtrack
 for seconds on a header full of spaces.
@@ -168,8 +174,9 @@ def write_precondition(headers: Headers) -> Precondition:
 
 
 def not_modified(headers: Headers, revision: int) -> bool:
-    """Return whether ``If-None-Match`` of a GET names the revision. Weak tags match, too (RFC 9110,
-    section 13.1.2).
+    """Return whether ``If-None-Match`` of a GET names the revision.
+
+    Weak tags match, too (RFC 9110, section 13.1.2).
     """
     values = headers.get(b"if-none-match")
     return values is not None and _matches(values, revision, allow_weak=True)
@@ -186,8 +193,9 @@ def is_outdated(headers: Headers, revision: int | None) -> bool:
 
 
 def mismatched(headers: Headers, revision: int | None) -> bool:
-    """Return whether a GET must get a 412 because of its ``If-Match``. ``revision`` is None if the
-    key does not exist.
+    """Return whether a GET must get a 412 because of its ``If-Match``.
+
+    ``revision`` is None if the key does not exist.
     """
     values = headers.get(b"if-match")
     if values is None:

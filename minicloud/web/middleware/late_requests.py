@@ -48,9 +48,7 @@ def outdated_before(node: Node, now: float) -> float:
 
 
 def check_no_restore_since(node: Node, request: Request) -> None:
-    """Raise Problem (408) if this node has applied a restore since the request may have
-    been sent.
-    """
+    """Raise Problem (408) if this node applied a restore since the request may have been sent."""
     seen = request.headers.get(b"minicloud-sent-after", b"")
     if _REVISION.fullmatch(seen) and node.restored_revision <= int(seen) <= node.store.revision:
         return

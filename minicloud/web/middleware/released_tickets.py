@@ -25,8 +25,9 @@ SINGLE_USE = Header("Minicloud-Ticket", "With `single-use`, a released ticket ca
 RELEASED = Header("Minicloud-Ticket", "With `released`, this last renewal of a lock counts as its release.", ".*", ())
 
 MAX_TICKETS = 50_000
-"""How many tickets are remembered. They take about 7 MB, and cover 100 s at 500 releases
-a second.
+"""How many tickets are remembered.
+
+They take about 7 MB, and cover 100 s at 500 releases a second.
 """
 
 
@@ -36,8 +37,9 @@ class ReleasedTickets:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._hashes: OrderedDict[int, Token | None] = OrderedDict()
-        """A hash of each key and ticket, oldest first, with the token that has released it. The
-        keys themselves can be long.
+        """A hash of each key and ticket, oldest first, with the token that has released it.
+
+        The keys themselves can be long.
         """
 
     def has(self, key: str, ticket: str) -> bool:
@@ -50,8 +52,9 @@ class ReleasedTickets:
         return hashed in self._hashes and not self._node.store.tokens.is_gone(self._hashes[hashed])
 
     def add(self, key: str, ticket: str, token: Token | None) -> None:
-        """Remember a ticket. Call this before its release is proposed, so that no attempt can
-        follow it.
+        """Remember a ticket.
+
+        Call this before its release is proposed, so that no attempt can follow it.
         """
         if self._node.follows_another_node or self.has(key, ticket):
             return

@@ -1,5 +1,6 @@
-"""Parses the manual's Markdown. The pages and the search index share this, so their
-anchors agree.
+"""Parses the manual's Markdown.
+
+The pages and the search index share this, so their anchors agree.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
 
 _PICTURE = re.compile(r'^<picture>.*?<img src="([^"]+)" alt="([^"]*)".*?</picture>', re.DOTALL | re.MULTILINE)
 """Matches the ``<picture>`` element with which GitHub chooses between a light and a dark picture.
+
 This element and ``<sup>`` exponents are the only HTML that is interpreted. Any other HTML in the
 docs is shown as plain text.
 """

@@ -1,5 +1,6 @@
-"""``GET /openapi.json``: describes all routes in the OpenAPI format, version 3.1. Everything comes
-from the routes' declarations.
+"""``GET /openapi.json``: describes all routes in the OpenAPI format, version 3.1.
+
+Everything comes from the routes' declarations.
 """
 
 from __future__ import annotations
@@ -28,11 +29,17 @@ _PROBLEM = "#/components/responses/Problem"
 
 _TEXT = {"type": "string"}
 _EVENTS = {"description": "Server-sent events."}
-"""The schema of an event stream. It names no type, because some tools would apply the type to the
-whole stream, and others to each event."""
+"""The schema of an event stream.
+
+It names no type, because some tools would apply the type to the whole stream, and others to each
+event.
+"""
 _BINARY = {"type": "string", "format": "binary"}
-"""The schema of raw bytes. OpenAPI 3.1 does not require one, but without it, client generators omit
-the body or the whole operation."""
+"""The schema of raw bytes.
+
+OpenAPI 3.1 does not require one, but without it, client generators omit the body or the whole
+operation.
+"""
 
 _ALWAYS = (
     Code.BAD_CONDITION,
@@ -153,8 +160,9 @@ class Description:
         self._schemas: dict[str, Any] = {}
 
     def encode(self) -> bytes:
-        """Return the description as JSON. Double backticks from docstrings become single ones, for
-        Markdown.
+        """Return the description as JSON.
+
+        Double backticks from docstrings become single ones, for Markdown.
         """
         return json_line(self.document()).replace(b"``", b"`")
 
@@ -251,8 +259,9 @@ class Description:
         return content
 
     def _schema(self, described: Any) -> dict[str, Any]:
-        """Return the schema of a type. Add the schemas of the structs that it uses to
-        ``self._schemas``.
+        """Return the schema of a type.
+
+        Add the schemas of the structs that it uses to ``self._schemas``.
         """
         (schema,), structs = msgspec.json.schema_components((described,), ref_template=_SCHEMAS + "{name}")
         for struct in _structs_in(msgspec.inspect.type_info(described)):

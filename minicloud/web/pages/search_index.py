@@ -20,8 +20,10 @@ _HEADING_OR_CODE = re.compile(r"^(?P<fence>`{3,}).*?^(?P=fence)|^(?P<heading>#{1
 """Code blocks are matched only to skip them, because a comment in them looks like a heading."""
 
 _CONTENTS_LINE = re.compile(r"^ *- (?:\[[^]\n]*\]\(#[^)\n]*\)[:, ]*)+\r?$", re.MULTILINE)
-"""A list item that has only links within its page. A table of contents repeats the headings, so it
-would be found next to each of them."""
+"""A list item that has only links within its page.
+
+A table of contents repeats the headings, so it would be found next to each of them.
+"""
 
 _GZIP_FORMAT = 16 + zlib.MAX_WBITS
 """The value of ``wbits`` with which zlib writes gzip's header and trailer."""

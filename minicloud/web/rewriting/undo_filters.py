@@ -81,8 +81,9 @@ def without_keys_in_use_at_dry_run(store: Store, plan: EditPlan, shown: ShownPla
 
 
 def with_unknown_keys(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[EditPlan]:
-    """Return a plan that lists a key as unknown if its history may have lost a write since the dry
-    run.
+    """Return a plan that lists a key as unknown if its history may have lost a write.
+
+    Only losses since the dry run count.
 
     This concerns an undo of one author's writes. If the history has dropped one of those writes, we
     cannot tell which key it changed. So list every candidate. A deleted key may be missing from

@@ -48,8 +48,9 @@ class TopRowDocument(msgspec.Struct, kw_only=True):
     request: str
     """Such as ``PUT /kv/carts/…``. The ellipsis stands for the rest of the keys."""
     forwarded: bool
-    """Whether followers have forwarded these requests. They count them, so this row has only the
-    time.
+    """Whether followers have forwarded these requests.
+
+    They count them, so this row has only the time.
     """
     busy_seconds: float
     """How long the node worked on these requests, without consensus and the disk."""
@@ -58,8 +59,9 @@ class TopRowDocument(msgspec.Struct, kw_only=True):
     bytes: int
     """The size of the bodies, in both directions."""
     failed: dict[str, int]
-    """The number of errors and redirects, by status. 499 means that the client had left, and 525
-    that its TLS handshake has failed.
+    """The number of errors and redirects, by status.
+
+    499 means that the client had left, and 525 that its TLS handshake has failed.
     """
     open: int
     """How many requests and streams were in progress at the end."""
@@ -162,14 +164,16 @@ class Tally:
         return sorted(documents, key=lambda row: (row.busy_seconds, row.open), reverse=True)
 
     def _is_hidden(self, request: Request) -> bool:
-        """Hide the observers, and the envelope of forwarded writes: its time belongs to those
-        writes.
+        """Return whether a request is an observer, or the envelope of forwarded writes.
+
+        Both are hidden. The envelope's time belongs to the writes in it.
         """
         return request.route == "/top?wait" or (request.route == BATCH_PATH and self._is_forwarded(request))
 
     def _is_forwarded(self, request: Request) -> bool:
-        """Any client could send the header. So in a cluster with a secret, only members are
-        believed.
+        """Return whether a follower has forwarded the request.
+
+        Any client could send the header. So in a cluster with a secret, only members are believed.
         """
         if FORWARDED_FROM not in request.headers:
             return False

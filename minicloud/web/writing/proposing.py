@@ -1,6 +1,4 @@
-"""How a route writes: the leader proposes a command, and a follower redirects or forwards the
-request.
-"""
+"""How a route writes: the leader proposes a command, and a follower redirects or forwards."""
 
 from __future__ import annotations
 

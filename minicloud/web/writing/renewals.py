@@ -70,9 +70,7 @@ def forward_renewal(
 
 
 def _conclusive_or_unknown(result: Response | Failure) -> Response | Failure:
-    """Replace an error such as "nothing was written", because the first attempt may
-    have counted.
-    """
+    """Replace an error such as "nothing was written": the first attempt may have counted."""
     answer = result.value if isinstance(result, Failure) else result
     if isinstance(answer, Response | Problem) and answer.status not in _CONCLUSIVE:
         raise outcome_unknown()

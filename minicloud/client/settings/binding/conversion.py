@@ -42,8 +42,9 @@ class Conversion:
 
     settings: Any = field(default=None, repr=False)
     fingerprint: object = field(default=None, repr=False)
-    """Equal for two conversions that gave the model the same values. The model's own ``==`` would
-    not do: it may skip a field, or compare by identity.
+    """Equal for two conversions that gave the model the same values.
+
+    The model's own ``==`` would not do: it may skip a field, or compare by identity.
     """
     faults: tuple[Fault, ...] = ()
     used_keys: frozenset[str] = frozenset()

@@ -29,6 +29,7 @@ from minicloud.client.settings.binding.model_types import DeclaredType
 
 UNKNOWN_DEFAULT = object()
 """Stands for a default model that we cannot compute, because its factory needs the other fields.
+
 The keys must then set all of that model's fields.
 """
 
@@ -216,8 +217,9 @@ def sources_before_arguments(declared_type: DeclaredType) -> list[Any]:
 
 
 def ignores_arguments(declared_type: DeclaredType) -> bool:
-    """Return whether this is a BaseSettings that would drop our values, and read only other
-    sources.
+    """Return whether this is a BaseSettings that would drop our values.
+
+    Such a model reads only other sources.
     """
     try:
         arguments, sources = _chosen_sources(declared_type.kind)
@@ -227,9 +229,7 @@ def ignores_arguments(declared_type: DeclaredType) -> bool:
 
 
 def _chosen_sources(model: Any) -> tuple[Any, Sequence[Any]]:
-    """Return the source for a BaseSettings' arguments, and the sources that the model
-    has chosen.
-    """
+    """Return the source for a BaseSettings' arguments, and the sources that the model chose."""
     library = sys.modules.get("pydantic_settings")
     if library is None or not issubclass(model, library.BaseSettings):
         return None, ()

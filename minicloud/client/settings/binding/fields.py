@@ -33,8 +33,10 @@ class ModelField:
     name: str
     annotation: Any
     argument: tuple[str, ...]
-    """The name under which the model takes the value. pydantic's ``AliasPath`` has several parts.
-    The tag of a Struct has none, because it only chooses the class.
+    """The name under which the model takes the value.
+
+    pydantic's ``AliasPath`` has several parts. The tag of a Struct has none, because it only
+    chooses the class.
     """
     aliases: tuple[str, ...] = ()
     env_prefix: str = ""
@@ -100,9 +102,7 @@ def has_own_check(model: Any) -> bool:
 
 
 def is_built_by_pydantic(model: type) -> bool:
-    """Return whether a class that is not pydantic's own must still be left to an
-    enclosing model.
-    """
+    """Return whether a class that is not pydantic's must still be left to an enclosing model."""
     fields = dataclasses.fields(model) if dataclasses.is_dataclass(model) else ()
     return is_typeddict(model) or any(_is_pydantic_field(each.default) for each in fields)
 
@@ -252,9 +252,7 @@ def _declared_names(name: str, info: Any, config: Mapping[str, Any]) -> tuple[De
 
 
 def _alias_paths(alias: Any) -> list[tuple[str, ...]]:
-    """Return the paths of a name, an ``AliasPath`` or ``AliasChoices``, unless they have
-    an index.
-    """
+    """Return the paths of a name, ``AliasPath`` or ``AliasChoices``, unless they have an index."""
     return [path for path in _all_alias_paths(alias) if all(isinstance(part, str) for part in path)]
 
 

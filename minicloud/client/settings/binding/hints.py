@@ -28,8 +28,9 @@ _MAX_EXHAUSTIVE = 30
 """Each unknown name is compared with each field, unless there are more than this many of both."""
 
 _NEIGHBOURS = 2
-"""Otherwise, it is compared with the names that are one typo away, and with this many names on each
-side of it in the alphabet.
+"""With how many names on each side of it in the alphabet an unknown name is compared otherwise.
+
+It is also compared with the names that are one typo away.
 """
 
 _MAX_INDEXED_LENGTH = 200

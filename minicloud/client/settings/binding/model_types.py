@@ -80,9 +80,10 @@ class DeclaredType:
     """Set for a union, with the notes that may tell pydantic how to choose a member."""
     allows_none: bool = False
     is_left_to_pydantic: bool = False
-    """Whether pydantic builds the final value, in a check of this type or of an enclosing one. It
-    gets plain dicts and lists, which its validators expect, and which BaseSettings can merge with
-    the environment.
+    """Whether pydantic builds the final value, in a check of this type or of an enclosing one.
+
+    It gets plain dicts and lists, which its validators expect, and which BaseSettings can merge
+    with the environment.
     """
     parses_text: bool = False
     """Whether a pydantic validator sees the value before its type is checked."""
@@ -171,8 +172,9 @@ def type_of_model(model: object) -> DeclaredType:
 
 
 def narrowed_to_default(declared_type: DeclaredType, default: object) -> DeclaredType:
-    """Return the type of ``Replica`` for ``db: Db = Replica()``, so that a key does not change the
-    class.
+    """Return the type of ``Replica`` for ``db: Db = Replica()``.
+
+    This way, a key does not change the class.
     """
     if declared_type.form is not Form.MODEL or declared_type.kind not in type(default).__mro__[1:]:
         return declared_type
@@ -190,12 +192,14 @@ class _Scope:
     is_in_pydantic: bool = False
     type_arguments: Mapping[object, DeclaredType] = field(factory=dict)
     open_aliases: tuple[object, ...] = ()
-    """The ``type`` statements that are being described. Inside itself, such a type counts
-    as Any.
+    """The ``type`` statements that are being described.
+
+    Inside itself, such a type counts as Any.
     """
     known_fields: dict[object, list[tuple[ModelField, DeclaredType]]] = field(factory=dict)
-    """The fields of the models so far. All scopes share this, because a model may
-    contain itself.
+    """The fields of the models so far.
+
+    All scopes share this, because a model may contain itself.
     """
 
     def describe(self, annotation: Any) -> DeclaredType:

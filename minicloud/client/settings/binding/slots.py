@@ -56,8 +56,9 @@ class Slot:
     default: Any = None
     """The default value. If it is a model, it provides the fields that no entry sets."""
     environment: Sequence[Any] = ()
-    """What the sources of an enclosing BaseSettings have for this value. They override
-    ``default``.
+    """What the sources of an enclosing BaseSettings have for this value.
+
+    They override ``default``.
     """
     label: str = ""
     """The field, such as ``Db.port``."""
