@@ -63,4 +63,5 @@ def names_its_keywords(method: _Method) -> _Method:
             del arguments, options  # An error report shows a frame's variables, even a token.
 
     vars(checked)["__signature__"] = signature  # ``getfullargspec`` ignores ``__wrapped__``.
+    checked.__annotations__ = method.__annotations__  # From Python 3.14 on, ``wraps`` misses assigned ones.
     return cast(_Method, checked)
