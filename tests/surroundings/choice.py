@@ -15,10 +15,11 @@ OTHER_GUIDES = {
     "docs/passwords.md": "It needs a cluster from init, three instances and typed input.",
     "docs/deployment.md": "Its commands set up the machines of a cluster.",
     "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
+    "docs/web-services.md": "Its examples are parts of web services, and send nothing alone. test_python_programs.py runs them.",
     "docs/benchmarks.md": "The benchmark starts its own clusters.",
     "docs/testing.md": "The tests start their own clusters.",
 }
-"""The guides that are not for the users of a running cluster, each with the reason."""
+"""The guides whose examples are not run, each with the reason."""
 
 
 @frozen
@@ -36,7 +37,6 @@ EXEMPT = (
     Exempt("def test_counter(minicloud)", "The fixture starts a node of its own."),
     Exempt('ca_file="ca.pem"', "It is about a server, a CA and a token of its own."),
     Exempt("cloudctl remove node4", "It ends the steps that add a node, which use twistd."),
-    Exempt("from website import", "It is a part of a web service. test_python_programs.py runs it."),
     Exempt("sh update-nginx.sh", "It needs a machine with nginx. The example before it has the same watch."),
     Exempt("shop-client", "It needs several terminals. test_rollouts.py runs it in all surroundings."),
     Exempt("cloudctl rollout shop\n", "It needs those terminals, too."),
