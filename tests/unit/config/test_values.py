@@ -19,7 +19,7 @@ def test_two_keys_are_enough_and_the_others_have_the_specified_defaults(load) ->
         bootstrap=False,
         join_url=(),
         auth_token="",
-        auth_reads=False,
+        auth_reads=None,
         allow_open_writes=False,
         cluster_secret="",
         allowed_hosts=(),
@@ -228,3 +228,8 @@ def test_the_interval_of_verifications_is_a_time_or_off(tmp_path, text, expected
             load_settings(path, {})
     else:
         assert load_settings(path, {}).verify_interval_ms == expected_ms
+
+
+def test_auth_reads_that_is_false_differs_from_one_that_is_not_stated(load) -> None:
+    assert load("auth_reads: false\n").auth_reads is False
+    assert load("auth_reads:\n").auth_reads is None
