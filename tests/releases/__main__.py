@@ -1,8 +1,8 @@
-"""Records a release: ``python -m tests.releases 0.18``. Add its commit to ``RELEASES`` first.
+"""Records a release: ``python -m tests.releases 0.19``. Add its commit to ``RELEASES`` first.
 
 It runs the release from git's history, and writes these files to ``kept/<release>/``. Never change them afterwards.
 
-    declared.txt, served.txt   what it has added to the interface
+    declared.txt, served.txt   its interface; those of the release before are deleted
     data.zip                   a data folder with a snapshot and a log, as it was when the node was killed
     keys.json                  the keys in that folder, as the release listed them
     backup.ndjson              a backup of them, with the tokens and the rules
@@ -27,7 +27,7 @@ from pathlib import Path
 from tests.releases import declared, interrupted_node, writing
 from tests.releases.rolling import record_rollout
 from tests.releases.served import NO_ELECTIONS, cluster_of, served
-from tests.releases.sources import KEPT, save_additions, unpack
+from tests.releases.sources import KEPT, unpack
 from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.processes import environment
 from tests.support.with_token import with_token
@@ -84,17 +84,27 @@ def record_data(release: str, source: Path, folder: Path, kept: Path) -> None:
         nodes.check_logs()
 
 
+def record_interface(source: Path, folder: Path, kept: Path) -> None:
+    variables = {"PYTHONPATH": str(source)}
+    listed = subprocess.check_output([sys.executable, declared.__file__], env=environment(**variables), text=True)
+    reference = (source / "docs" / "python-reference.md").read_text(encoding="utf-8")
+    (folder / "three").mkdir()
+    with cluster_of(folder / "three", **NO_ELECTIONS, **variables) as cluster:
+        promises = {
+            "declared.txt": declared.documented(listed.splitlines(), reference),
+            "served.txt": served(cluster, **variables),
+        }
+    for name, lines in promises.items():
+        for earlier in KEPT.glob(f"*/{name}"):
+            earlier.unlink()
+        (kept / name).write_text("".join(f"{line}\n" for line in sorted(lines)), encoding="ascii")
+
+
 def record(release: str, folder: Path) -> None:
     kept = KEPT / release
     kept.mkdir(parents=True, exist_ok=True)
     source = unpack(release, folder / "source")
-    variables = {"PYTHONPATH": str(source)}
-    listed = subprocess.check_output([sys.executable, declared.__file__], env=environment(**variables), text=True)
-    (folder / "three").mkdir()
-    with cluster_of(folder / "three", **NO_ELECTIONS, **variables) as cluster:
-        promises = {"declared.txt": listed.splitlines(), "served.txt": served(cluster, **variables)}
-    for name, lines in promises.items():
-        save_additions(release, name, set(lines))
+    record_interface(source, folder, kept)
     record_data(release, source, folder, kept)
     (folder / "rollout").mkdir()
     record_rollout(source, folder / "rollout", kept)

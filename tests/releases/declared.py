@@ -1,6 +1,6 @@
 """Lists what the code declares: Python names with their parameters, verbs and flags, exit codes, settings.
 
-As a script, it prints the list for the minicloud in PYTHONPATH, which may be any release. Each line is one promise, worded so that
+As a script, it prints the list for the minicloud in PYTHONPATH, which may be the last release. Each line is one promise, worded so that
 additions leave it true.
 """
 
@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib import import_module
+from typing import is_typeddict
 
 import attrs
 import click
@@ -19,8 +20,7 @@ PUBLIC_DUNDERS = {
     *("__getitem__", "__setitem__", "__delitem__", "__contains__", "__iter__"),
 }
 
-RETURNED_EARLIER = ("locks.LockState",)
-"""Classes that an earlier release returned. Today's clients return their subclasses."""
+_MEMBER = re.compile(r"python minicloud\.client\.(?P<owner>\w+)\.(?P<name>\w+)")
 
 
 def python_names() -> Iterator[str]:
@@ -33,15 +33,18 @@ def python_names() -> Iterator[str]:
     )
     for name in minicloud.client.__all__:
         yield from promises_of(f"minicloud.client.{name}", getattr(minicloud.client, name))
-    if minicloud.__version__ != "0.1.0":
-        for name in minicloud.client.__all__:
-            if inspect.isclass(found := getattr(minicloud.client, name)):
-                yield f"python {found.__module__}.{name}"
-        for found in returned_classes():
-            yield from promises_of(f"{found.__module__}.{found.__name__}", found)
-        for path in RETURNED_EARLIER:
-            module, _, name = f"minicloud.client.{path}".rpartition(".")
-            yield from promises_of(f"{module}.{name}", getattr(import_module(module), name))
+
+
+def documented(promises: Iterable[str], reference: str) -> set[str]:
+    """Leave out the members and constructors that the text of the Python reference does not show."""
+    words = set(re.findall(r"\w+", reference))
+
+    def is_shown(owner: str, name: str) -> bool:
+        if name == "__init__":
+            return f"\n{owner}(" in reference
+        return name in words or name in PUBLIC_DUNDERS
+
+    return {line for line in promises if not (member := _MEMBER.match(line)) or is_shown(*member.groups())}
 
 
 def returned_classes() -> set[type]:
@@ -94,6 +97,10 @@ def promises_of(path: str, found: object) -> Iterator[str]:
     for base in found.__mro__[1:]:
         if issubclass(base, Exception) and base is not Exception and not base.__name__.startswith("_"):
             yield f"python {path} is a {base.__name__}"
+    for base in filter(_is_ours, found.__mro__):
+        yield from (f"python {path}.{name}" for name in inspect.get_annotations(base) if not name.startswith("_"))
+    if is_typeddict(found):
+        return
     for name, member in inspect.getmembers(found):
         if (name.startswith("_") and name not in PUBLIC_DUNDERS) or (
             issubclass(found, Exception) and name != "__init__" and hasattr(Exception, name)

@@ -22,7 +22,7 @@ REQUESTS = (
     "PUT /kv/a/b?forward&timeout=5s",
     "GET /kv/a/b?format=json&min_revision=1",
     "GET /kv/missing",
-    "GET /kv?prefix=a&start=a&limit=1&stale",
+    "GET /kv?prefix=a/&start=a/&limit=1&stale",
     "GET /kv?keys_only",
     "GET /kv?delimiter=/",
     "GET /kv?count",
@@ -36,7 +36,6 @@ REQUESTS = (
     "GET /cluster/members",
     "GET /cluster/status",
     EVENTS,
-    "GET /events?format=json&samples_after=0&news_after=0",
     "GET /dashboard",
     "GET /history/a/b",
     "GET /history?prefix=a/",
@@ -95,7 +94,7 @@ def _full_events(node: Node) -> Response | None:
     """
     response = node.ask(*EVENTS.split())
     document = response.json()
-    is_sampled = all(document[name]["samples"] for name in ("rates", "member_rates") if name in document)
+    is_sampled = all(document[name]["samples"] for name in ("rates", "member_rates"))
     reports = [each["reported"] for each in document["cluster"]["members"]]
     is_full = is_sampled and all(reports) and any(each["lag_entries"] for each in reports)
     return response if is_full else None
@@ -110,11 +109,9 @@ def _ask(node: Node, request: str) -> Response:
 def _responses(node: Node) -> Iterator[str]:
     for request in REQUESTS:
         response = _ask(node, request)
-        if response.status == 400:  # the release does not know a parameter
-            continue
         yield f"{request}: status {response.status}"
         yield from (f"{request}: header {name}" for name in response.headers if _OWN_HEADER.fullmatch(name))
-        if "json" in response.headers.get("content-type", "") and not request.endswith("after=0"):
+        if "json" in response.headers.get("content-type", ""):
             yield from (f"{request}: field {path}" for path in fields(response.json()))
 
 
@@ -152,11 +149,8 @@ def _printed(node: Node, variables: dict[str, str]) -> Iterator[str]:
 
 
 def _described(node: Node) -> Iterator[str]:
-    """Yield what ``/openapi.json`` promises, if the release has it."""
-    response = node.ask("GET", "/openapi.json")
-    if response.status != 200:
-        return
-    document = response.json()
+    """Yield what ``/openapi.json`` promises."""
+    document = node.json("/openapi.json")
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
             route = f"{method.upper()} {path}"

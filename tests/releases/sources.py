@@ -28,33 +28,27 @@ RELEASES = {
     "0.16": "88290551",
     "0.17": "4538274b",
     "0.18": "86eb5590",
+    "0.19": "e8952060",
 }
 """The commit of each release."""
 
-OLDEST_AND_NEWEST = (next(iter(RELEASES)), next(reversed(RELEASES)))
+LAST_RELEASE = next(reversed(RELEASES))
+"""The release whose programs, clients and nodes must work with today's code."""
+
+OLDEST_AND_NEWEST = (next(iter(RELEASES)), LAST_RELEASE)
 """Every sample has these two."""
 
 KEPT = Path(__file__).parent / "kept"
-"""Has one folder for each release, with its additions to the interface and with data that it wrote."""
+"""Has one folder for each release, with data that it wrote. That of the last release also lists its interface."""
 
 
 class NoHistory(Exception):
     """This is not a git clone with the release's commit."""
 
 
-def promised(release: str, name: str) -> set[str]:
-    """Return the lines of a release's ``declared.txt`` or ``served.txt``."""
-    return set((KEPT / release / name).read_text(encoding="ascii").splitlines())
-
-
-def save_additions(release: str, name: str, promises: set[str]) -> None:
-    """Record those of a release's promises that no earlier release has made."""
-    releases = list(RELEASES)
-    for earlier in releases[: releases.index(release)]:
-        # The names of 0.1 are checked against the deprecated client, so they do not cover today's.
-        if (earlier, name) != ("0.1", "declared.txt"):
-            promises = promises - promised(earlier, name)
-    (KEPT / release / name).write_text("".join(f"{line}\n" for line in sorted(promises)), encoding="ascii")
+def promised(name: str) -> set[str]:
+    """Return the lines of the last release's ``declared.txt`` or ``served.txt``."""
+    return set((KEPT / LAST_RELEASE / name).read_text(encoding="ascii").splitlines())
 
 
 def unpack(release: str, folder: Path) -> Path:

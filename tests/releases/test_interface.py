@@ -1,53 +1,24 @@
-"""Programs keep working: whatever a release offered is still there."""
-
-import re
+"""What the last release offered is still there, unless the changelog names it."""
 
 import pytest
 
-from minicloud.client.deprecated import deferred_client_type
-from tests.releases.declared import declared, promises_of, returned_classes
+from tests.releases.breaks import broken, unannounced
+from tests.releases.declared import declared, documented, promises_of, returned_classes
 from tests.releases.served import NO_ELECTIONS, cluster_of, served
-from tests.releases.sources import RELEASES, promised
-
-OLD_CLIENT_NAMES = ("BadAnswer", "ErrorAnswer", "Member", "Members", "Problem", "Setback")
-
-BUILDS_ERRORS = re.compile(
-    r"python minicloud\.client\.(Unavailable\.__init__ .*setbacks|Setback\.__init__ takes endless)"
-)
-"""0.2 renamed these two parameters. Only the client calls those constructors; docs/upgrading.md says so."""
-
-NEEDS = re.compile(r"(?P<function>.*) needs \((?P<names>.*)\)")
+from tests.releases.sources import LAST_RELEASE, promised
+from tests.support.processes import TOP
 
 
-def as_in_first_release():
-    """Return the promises of the deprecated names, and of ``Client(reactor=…)``."""
-    import minicloud.client
-
-    found = set(promises_of("minicloud.client.Client", deferred_client_type()))
-    for name in (*OLD_CLIENT_NAMES, "DEFAULT_SERVER", "DEFAULT_TIMEOUT_S"):
-        with pytest.deprecated_call(match=name):
-            found |= set(promises_of(f"minicloud.client.{name}", getattr(minicloud.client, name)))
-    found |= {line.replace("is a ErrorResponse", "is a ErrorAnswer") for line in declared()}
-    return found
-
-
-def required_arguments(promises):
-    """Return the names of the arguments without a default, by function."""
-    found = (NEEDS.fullmatch(line) for line in promises)
-    return {match["function"]: set(re.findall(r"\w+", match["names"])) for match in found if match}
-
-
-def broken(promises, today):
-    """Return the promises that no longer hold. A function may need fewer arguments than before."""
-    needed_today = required_arguments(today)
-
-    def needs_no_more(line):
-        return any(
-            function in needed_today and needed_today[function] <= names
-            for function, names in required_arguments([line]).items()
-        )
-
-    return sorted(line for line in promises - today if not needs_no_more(line))
+def assert_kept_or_announced(promises, today):
+    changelog = (TOP / "docs" / "changelog.md").read_text(encoding="utf-8")
+    missing = unannounced(broken(promises, today), changelog, LAST_RELEASE)
+    assert not missing, "\n".join(
+        [
+            f"These promises of {LAST_RELEASE} no longer hold. If that is meant, add a bullet with the upgrade step to",
+            "the top section of docs/changelog.md. It must have the name in backticks, alone or among other words:",
+            *(f"  write `{name}` for: {promise}" for promise, name in missing.items()),
+        ]
+    )
 
 
 def test_an_argument_may_get_a_default_but_not_lose_it():
@@ -74,14 +45,52 @@ def test_an_argument_that_is_removed_renamed_moved_or_newly_needed_is_a_break(me
     assert bool(broken(before, today)) is is_broken
 
 
-def test_names_parameters_flags_exit_codes_and_settings_of_the_first_release_stay():
-    missing = broken(promised("0.1", "declared.txt"), as_in_first_release())
-    assert sorted(line for line in missing if not BUILDS_ERRORS.match(line)) == []
+@pytest.mark.parametrize(
+    ("promise", "name"),
+    [
+        ("python minicloud.client.Page", "Page"),
+        ("python minicloud.client.Client.put takes ttl as argument 3", "ttl"),
+        ("python minicloud.client.Client.put needs (key, value)", "put"),
+        ("python minicloud.client.Client.__init__ needs ()", "Client"),
+        ("python minicloud.client.NotFound is a KeyError", "NotFound"),
+        ("cloudctl token create", "create"),
+        ("cloudctl token create --ttl VALUE", "--ttl"),
+        ("cloudctl export --format yaml", "yaml"),
+        ("cloudctl import needs at most 0", "import"),
+        ("cloudctl -o json bench: field .verbs", "verbs"),
+        ("setting tls.ca_file", "ca_file"),
+        ("exit NOT_FOUND 3", "3"),
+        ("route POST /raft/restore", "/raft/restore"),
+        ("route PUT /kv/{key} needs (key)", "/kv"),
+        ("route GET /kv takes query stale", "stale"),
+        ("route GET /events returns field .cluster.members[].answers", "answers"),
+        ("leader GET /kv?count: status 200", "/kv"),
+        ("leader GET /kv?count: header minicloud-revision", "minicloud-revision"),
+        ("follower metric kv_keys is a gauge", "kv_keys"),
+        ("leader metric kv_sync_seconds_bucket has the label le", "kv_sync_seconds"),
+    ],
+)
+def test_a_break_passes_only_if_the_newer_sections_have_its_name_in_backticks(promise, name):
+    def missing(newer, older=""):
+        return unannounced([promise], f"## 0.3\n\n- {newer}\n\n## 0.2\n\n- {older}\n", "0.2")
+
+    assert missing(f"`{name}` is gone.") == missing(f"`use {name.upper()}=1` is gone.") == {}
+    assert missing(f"`a` {name} `b`") == missing(f"`{name}s`") == missing("", f"`{name}`") == {promise: name}
 
 
-@pytest.mark.parametrize("release", list(RELEASES)[1:])
-def test_names_parameters_flags_exit_codes_and_settings_stay(release):
-    assert broken(promised(release, "declared.txt"), declared()) == []
+def test_the_name_of_a_whole_stands_for_its_parts():
+    gone = ["python C.put", "python C.put takes ttl", "python C.put_many"]
+    assert unannounced(gone, "`C.put`", "0.2") == {"python C.put_many": "put_many"}
+
+
+def test_what_the_reference_does_not_show_is_not_promised():
+    shown = {f"python minicloud.client.{name}" for name in ("Page", "Page.items", "Client.__init__ takes token")}
+    hidden = {f"python minicloud.client.{name}" for name in ("Page.__init__", "Client.renew takes lease")}
+    assert documented(shown | hidden, "class Page: `items`\nClient(token)") == shown
+
+
+def test_names_parameters_flags_exit_codes_and_settings_stay():
+    assert_kept_or_announced(promised("declared.txt"), declared())
 
 
 def test_every_class_that_a_client_returns_is_exported():
@@ -92,12 +101,6 @@ def test_every_class_that_a_client_returns_is_exported():
     assert returned_classes() - exported == set()
 
 
-@pytest.fixture(scope="module")
-def served_today(tmp_path_factory):
-    with cluster_of(tmp_path_factory.mktemp("nodes"), **NO_ELECTIONS) as cluster:
-        return served(cluster)
-
-
-@pytest.mark.parametrize("release", RELEASES)
-def test_routes_fields_and_metrics_stay(release, served_today):
-    assert sorted(promised(release, "served.txt") - served_today) == []
+def test_routes_fields_and_metrics_stay(tmp_path):
+    with cluster_of(tmp_path, **NO_ELECTIONS) as cluster:
+        assert_kept_or_announced(promised("served.txt"), served(cluster))
