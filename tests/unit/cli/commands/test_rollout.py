@@ -15,6 +15,8 @@ from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_fil
 pytestmark = pytest.mark.medium
 
 TYPO = {"newest_revision": 2, "lacks": ["POOL"], "lacks_count": 1}
+CONFIRMED = {"checked_revision": 99}
+"""As if the instance had checked its settings after the command began."""
 FAILED = {**TYPO, "has_failed": True, "reason": "the program ended with status 1"}
 
 
@@ -64,7 +66,7 @@ def test_the_table_leads_to_the_typo(records: Records, cloudctl: Cloudctl) -> No
 @pytest.mark.parametrize("operands", [["shop"], []])
 def test_a_wait_passes_but_repeats_each_warning_once(records: Records, cloudctl: Cloudctl, operands: list[str]) -> None:
     for name in ("web1", "web2"):
-        records.now(name, "current", warning="'shop/prot' is \x1b[1mmisspelt", checked_revision=99)
+        records.now(name, "current", warning="'shop/prot' is \x1b[1mmisspelt", **CONFIRMED)
     records.now("web3", "stopped", warning="outdated")
     done = cloudctl("rollout", *operands, "--wait", "5s")
     (warning,) = (line for line in done.err.splitlines() if "Warning" in line)
@@ -95,35 +97,62 @@ def test_a_process_that_is_still_stopping_is_named_and_stays_stopped_for_scripts
     assert (found["state"], found["is_stopping"]) == ("stopped", True)
 
 
+def test_after_a_failure_a_wait_lasts_until_no_instance_will_be_stopped(records: Records, cloudctl: Cloudctl) -> None:
+    records.later(1, "web1", "on_trial", **FAILED)
+    records.later(1, "web2", "waiting", **TYPO)
+    records.later(2, "web1", "failed", **FAILED)
+    records.later(3, "web2", "on_trial", **FAILED)
+    records.later(4, "web2", "failed", **FAILED)
+    done = cloudctl("rollout", "shop", "--wait", "1m")
+    assert (done.status, [row.split("\t")[2] for row in done.out.decode().splitlines()[1:]]) == (4, ["failed"] * 2)
+    assert "not over" not in done.err
+    assert "The wait has ended" not in done.err
+
+
 @pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
-    ("first", "other", "fields", "has_yet_to_restart"),
+    ("other", "fields", "is_over"),
     [
-        ("failed", "waiting", {"newest_id": "2:1", **TYPO}, True),
-        ("failed", "current", {"newest_id": "1:1"}, True),
-        ("failed", "failed", {"newest_id": "2:1", **FAILED}, False),
-        ("failed", "stopped", {}, False),
-        ("refused", "current", {"newest_id": "1:1"}, False),
+        ("waiting", TYPO, False),
+        ("stopped", {}, True),
+        ("on_trial", FAILED, False),
+        ("down", FAILED, True),
+        ("current", {"newest_revision": 2}, True),
+        ("dancing", {}, True),
     ],
 )
-def test_a_wait_that_fails_says_what_is_still_to_come(
-    records, cloudctl, first, other, fields, has_yet_to_restart
-) -> None:
-    records.now("web2", other, **fields)
-    records.later(1, "web1", first, newest_id="2:1", **FAILED)
-    done = cloudctl("rollout", "shop", "--wait", "1m")
+def test_a_failed_wait_says_if_the_rollout_goes_on_at_its_deadline(records, cloudctl, other, fields, is_over) -> None:
+    records.later(1, "web1", "failed", **FAILED)
+    records.later(1, "web2", other, **fields)
+    done = cloudctl("rollout", "shop", "--wait", "3s")
     assert done.status == 4
-    assert ("1 other instance has yet to restart" in done.err) == has_yet_to_restart
-    assert "a deploy is not safe" in done.err
+    assert ("may still restart 1 instance" not in done.err) == ("The wait has ended" not in done.err) == is_over
+
+
+@pytest.mark.parametrize(
+    ("next_state", "status", "result"),
+    [("current", 0, "done"), ("waiting", 6, "pending"), pytest.param(None, 6, "pending", marks=pytest.mark.thorough)],
+)
+@pytest.mark.parametrize("chosen", ["plain", "json"])
+def test_without_a_wait_only_a_confirmation_gives_0(records, cloudctl, chosen, next_state, status, result) -> None:
+    records.now("web1", "current")
+    if next_state:
+        records.later(2, "web1", next_state)
+    done = cloudctl("rollout", "shop", "-o", chosen)
+    assert (done.status, "The wait has ended" in done.err) == (status, next_state is None)
+    if chosen == "json":
+        assert json.loads(done.out)["result"] == result
+    else:
+        assert done.out.decode().splitlines()[1:] == ["shop\tweb1\tcurrent\t1\t\t"]
 
 
 @pytest.mark.parametrize("arguments", [(), ("shop", "--expect", "3")])
 def test_instances_without_a_common_prefix_get_a_warning(records: Records, cloudctl: Cloudctl, arguments) -> None:
-    records.now("web1", "current", prefixes=["shop/", "berlin/"])
-    records.now("web2", "current", prefixes=["shop/", "staging/"])
+    records.now("web1", "current", prefixes=["shop/", "berlin/"], **CONFIRMED)
+    records.now("web2", "current", prefixes=["shop/", "staging/"], **CONFIRMED)
     records.now("web3", "stopped", prefixes=["staging/"])
     assert "Warning" not in cloudctl("rollout", *arguments).err
-    records.now("web3", "current", prefixes=["staging/"])
+    records.now("web3", "current", prefixes=["staging/"], **CONFIRMED)
     done = cloudctl("rollout", *arguments)
     assert done.status == 0
     assert "no prefix in common: berlin/ + shop/, staging/." in done.err
@@ -155,7 +184,7 @@ def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
     ],
 )
 def test_the_exit_status(records: Records, cloudctl: Cloudctl, state, options, status, message) -> None:
-    records.now("web1", state)
+    records.now("web1", state, **CONFIRMED)
     records.now("web1", "failed", service="shop/beta", **FAILED)
     done = cloudctl("rollout", "shop", *options)
     assert done.status == status
@@ -171,9 +200,9 @@ def test_text_from_a_record_cannot_control_the_terminal(records: Records, cloudc
 
 
 def test_without_a_name_it_shows_the_services_that_the_token_may_read(records, cloudctl, tmp_path) -> None:
-    assert (done := cloudctl("rollout")).status == 0
+    assert (done := cloudctl("rollout")).status == 3
     assert "--service NAME" in done.err
-    records.now("web1", "current")
+    records.now("web1", "current", **CONFIRMED)
     records.now("web1", "failed", service="blog", **FAILED)
     pipeline = token_file(cloudctl, tmp_path, "pipeline", "--prefix", "shop/", "--read-prefix", "rollout/shop/")
     done = cloudctl("rollout", "--token-file", pipeline)
@@ -183,7 +212,7 @@ def test_without_a_name_it_shows_the_services_that_the_token_may_read(records, c
 
 def test_a_token_for_the_records_alone_still_works_but_a_wait_warns(records, cloudctl, tmp_path) -> None:
     narrow = token_file(cloudctl, tmp_path, "narrow", "--read-prefix", "rollout/shop/lock/instances/")
-    records.later(1, "web1", "current")
+    records.later(1, "web1", "current", **CONFIRMED)
     done = cloudctl("rollout", "shop", "--wait", "1m", "--token-file", narrow)
     assert done.status == 0
     assert done.err.count("misses processes that are still stopping") == 1
