@@ -25,25 +25,43 @@ def silent() -> Iterator[socket.socket]:
         yield server
 
 
-@pytest.mark.thorough
-def test_commands_are_read_from_a_file(node: str, tmp_path: Path) -> None:
-    lines = 'put "a key" v\n\nget k\nget "\ncloudctl delete k\nbench --help\nhelp\nnonsense\nquit\nget k\n'
-    done = subprocess.run(
+def run_file(node: str, lines: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
         [*PYTHON_M_CLOUDCTL, "-s", node, "shell"],
-        env=environment(HOME=str(tmp_path)),
+        env=environment(**variables),
         input=lines,
         capture_output=True,
         text=True,
         timeout=START_LIMIT_S,
         check=False,
     )
-    assert done.returncode == 2, "that of the last command"
+
+
+@pytest.mark.thorough
+def test_commands_are_read_from_a_file(node: str, tmp_path: Path) -> None:
+    lines = 'put "a key" v\n\nget k\n# a comment\ncloudctl delete k\nbench --help\nhelp\nquit\nget k\n'
+    done = run_file(node, lines, HOME=str(tmp_path))
+    assert done.returncode == 0
     assert done.stdout.startswith("a key: created, revision 4\nvaluek: deleted, revision 5\nUsage: cloudctl bench")
     assert "Run a program while holding a lock." in done.stdout, "help lists the commands"
     assert not done.stdout.endswith("value"), "quit ends the shell"
-    assert "cloudctl: No closing quotation\n" in done.stderr
-    assert "No such command 'nonsense'" in done.stderr
     assert list(tmp_path.iterdir()) == [], "only a person needs a history"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("line", "status", "message"),
+    [
+        ('get "', 2, "cloudctl: No closing quotation\n"),
+        ("nonsense", 2, "No such command 'nonsense'"),
+        ("put k @missing.txt", 2, "missing.txt"),
+    ],
+)
+def test_a_file_stops_at_its_first_error(node: str, line: str, status: int, message: str) -> None:
+    done = run_file(node, f"get k\n\n{line}\ndelete k\n")
+    assert (done.returncode, done.stdout) == (status, "value")
+    assert message in done.stderr
+    assert done.stderr.endswith("cloudctl: Stopped at line 3. No later line was run.\n")
 
 
 @pytest.mark.thorough
@@ -92,15 +110,7 @@ def test_a_file_of_commands_exits_as_unavailable_only_if_it_has_written_nothing(
     node: str, first: str, status: int
 ) -> None:
     (closed,) = free_ports(1)
-    done = subprocess.run(
-        [*PYTHON_M_CLOUDCTL, "-s", node, "shell"],
-        env=environment(),
-        input=f"{first}\nget k -s 127.0.0.1:{closed}\n".encode(),
-        capture_output=True,
-        timeout=START_LIMIT_S,
-        check=False,
-    )
-    assert done.returncode == status
+    assert run_file(node, f"{first}\nget k -s 127.0.0.1:{closed}\n").returncode == status
 
 
 @pytest.mark.parametrize(
