@@ -15,6 +15,7 @@ from minicloud.client.settings.binding.faults import REFUSALS
 from minicloud.client.settings.binding.fields import set_argument
 from minicloud.client.settings.binding.instances import ABSENT, detached, parts_of, predict_damage
 from minicloud.client.settings.binding.slots import Slot
+from minicloud.client.settings.binding.timestamps import refuse_if_read_as_seconds
 
 
 def run_check(slot: Slot, check: Callable[[Any], Any]) -> None:
@@ -41,6 +42,7 @@ def run_check(slot: Slot, check: Callable[[Any], Any]) -> None:
 
     given_names = {each: _given_names(part) for each, part in _with_results(slot, plain_result) if each in watched}
     for each, part in _with_results(slot, result):
+        refuse_if_read_as_seconds(each, part)
         for damage in damages.get(each, ()):
             damage.undo(part)
         _mark_as_defaults(each, part, given_names.get(each, set()))

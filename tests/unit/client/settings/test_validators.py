@@ -1,7 +1,7 @@
 """What a "before" validator of pydantic gets."""
 
 from dataclasses import dataclass
-from datetime import date, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -183,3 +183,55 @@ def test_a_validator_of_a_whole_base_settings_runs_once() -> None:
             return self
 
     assert read(Shop, {"wait": 2}).wait == 120
+
+
+def with_stripping(base: type, annotation: Any) -> type:
+    strip = BeforeValidator(lambda raw: raw.strip() if isinstance(raw, str) else raw)
+    return create_model("Shop", __base__=base, shop_x=(Annotated[annotation, strip], ...))
+
+
+Naive = Annotated[datetime, pydantic.AfterValidator(lambda moment: moment.replace(tzinfo=None))]
+
+
+@pytest.mark.parametrize("base", [BaseModel, BaseSettings])
+@pytest.mark.parametrize(
+    ("annotation", "text"),
+    [
+        (datetime, "20270104"),
+        (datetime | None, " 20270104"),
+        (pydantic.AwareDatetime, "20270104"),
+        (Naive, "20270104"),
+        (list[datetime], '["2027-01-03", 20270104]'),
+        (set[datetime], '["2027-01-03", "20270104"]'),
+    ],
+)
+def test_digits_that_pydantic_takes_for_seconds_are_no_date(base, annotation, text):
+    assert refusal(with_stripping(base, annotation), {"shop_x": text}) == (
+        "'a/shop_x': pydantic takes digits alone for seconds, so use separators, as in 2027-01-04 (ambiguous)"
+    )
+
+
+@pytest.mark.parametrize("text", ["10", "1030"])
+def test_digits_that_pydantic_takes_for_seconds_are_no_time(text):
+    assert "as in 10:30" in refusal(with_stripping(BaseModel, time), {"shop_x": text})
+
+
+@pytest.mark.parametrize(
+    ("annotation", "text", "expected"),
+    [
+        (date, "20270104", date(2027, 1, 4)),
+        (datetime, "2027-01-04", datetime(2027, 1, 4)),
+        (datetime, "1701011200", datetime.fromtimestamp(1701011200, UTC)),
+        (datetime, "1701011201000", datetime.fromtimestamp(1701011201, UTC)),
+        (datetime, "20279999", datetime.fromtimestamp(20279999, UTC)),
+        (time, "3600", time(1, tzinfo=UTC)),
+        (int | datetime, "20270104", 20270104),
+    ],
+)
+def test_digits_with_only_one_reading_stay_valid(annotation, text, expected):
+    assert read(with_stripping(BaseModel, annotation), {"shop_x": text}).shop_x == expected
+
+
+def test_a_validator_may_read_the_digits_itself():
+    compact = BeforeValidator(lambda raw: datetime.strptime(str(raw), "%Y%d%m"))
+    assert read(create_model("Shop", x=(Annotated[datetime, compact], ...)), {"x": "20270104"}).x.month == 4
