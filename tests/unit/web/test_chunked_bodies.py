@@ -1,4 +1,4 @@
-"""Java's clients send an empty chunked body if they have no body to send."""
+"""Chunked bodies. A client sends one for a stream, and Java's clients send an empty one if they have no body."""
 
 import pytest
 
@@ -53,3 +53,22 @@ def test_every_write_takes_an_empty_body_for_no_body(world, node, content_type):
             world.put("k")
             empty = world.ask(method.decode(), path, headers | CHUNKED, LAST_CHUNK, node=node)
             assert empty.code == absent.code, (method, path)
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "content_type", "content"),
+    [
+        ("PUT", "/kv/k", "text/plain", b"whole"),
+        ("POST", "/kv", "application/x-ndjson", b'{"key":"k","value":"whole"}'),
+        ("POST", "/txn", "application/json", b'{"then":[{"put":{"key":"k","value":"whole"}}]}'),
+        ("POST", "/locks/k?ttl=1m", "text/plain", b"whole"),
+    ],
+    ids=["put", "import", "transaction", "lock"],
+)
+def test_a_follower_forwards_a_stream_but_redirects_an_ordinary_write(make_world, method, path, content_type, content):
+    world = make_world()
+    headers = {"Content-Type": content_type}
+    assert world.ask(method, path, headers, content, node="follower").code == 307
+    stream = b"%x\r\n%b\r\n%b" % (len(content), content, LAST_CHUNK)
+    assert world.ask(method, path, headers | CHUNKED, stream, node="follower").code == 200
+    assert world.value("k") == b"whole"
