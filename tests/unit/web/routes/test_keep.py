@@ -59,8 +59,26 @@ def test_the_flags_stay_while_the_expiry_changes(world):
     assert (shown(world)["flags"], world.node().store.get("k").ttl_ms) == (FLAGS, 3_600_000)
 
 
-def test_a_missing_key_is_created(world):
-    assert world.ask("PUT", "/kv/k?keep=all", body=b"new").json["created"] is True
+def test_an_expired_key_does_not_come_back(world):
+    world.ask("PUT", "/kv/k?ttl=100ms", body=b"old")
+    world.pass_time(0.5)
+    assert world.ask("PUT", "/kv/k?keep=all", body=b"new").problem == "precondition_failed"
+    assert shown(world)["code"] == "key_not_found"
+
+
+@pytest.mark.parametrize("headers", [{"If-None-Match": "*"}, {"If-Match": "0"}], ids=str)
+def test_no_condition_lets_it_create_a_key(world, headers):
+    assert world.ask("PUT", "/kv/k?keep=all", headers, b"new").problem == "bad_condition"
+
+
+def test_a_revision_in_the_condition_still_counts(world):
+    revision = world.put("k")
+    assert world.ask("PUT", "/kv/k?keep=all", {"If-Match": f"{revision - 1}"}, b"new").code == 412
+    assert world.ask("PUT", "/kv/k?keep=all", {"If-Match": f"{revision}"}, b"new").code == 200
+
+
+def test_keeping_only_the_flags_creates_a_missing_key(world):
+    assert world.ask("PUT", "/kv/k?keep=flags", body=b"new").json["created"] is True
 
 
 @pytest.mark.parametrize("query", ["keep=all&ttl=1s", "keep=all&lease=5", "keep=ttl", "keep"])

@@ -167,6 +167,21 @@ def test_if_none_match_star_only_creates_a_key(world, node):
     assert world.value("a") == b"1"
 
 
+@pytest.mark.parametrize(("method", "if_missing"), [("PUT", 200), ("DELETE", 200), ("GET", 404)])
+def test_revision_zero_matches_only_a_missing_key(world, method, if_missing):
+    body = b"new" if method == "PUT" else None
+    assert world.ask(method, "/kv/a", {"If-Match": '"0"'}, body).code == if_missing
+    world.put("a")
+    assert world.ask(method, "/kv/a", {"If-Match": '"0"'}, body).code == 412
+    assert world.value("a") == b"value"
+
+
+@pytest.mark.parametrize("target", ["/kv/a", "/kv/a?format=json", "/kv/a?stale", "/kv/a?at=%d", "/v1/kv/a?raw"])
+def test_no_browser_may_store_a_value(world, target):
+    response = world.ask("GET", target.replace("%d", str(world.put("a"))))
+    assert (response.code, response["Cache-Control"]) == (200, "no-store")
+
+
 def test_a_delete_with_if_none_match_star_never_deletes_a_key(world, node):
     assert world.ask("DELETE", "/kv/a?forward", {"If-None-Match": "*"}, node=node).json["deleted"] is False
     revision = world.put("a")
@@ -192,6 +207,7 @@ def test_a_delete_with_if_none_match_star_never_deletes_a_key(world, node):
         {"If-Match": '"4",'},
         {"If-Match": '"4" "5"'},
         {"If-Match": '"4", *'},
+        {"If-Match": '"4", "0"'},
         {"If-Match": '"9223372036854775808"'},
         {"If-Match": '"99999999999999999999"'},
         {"If-Match": ",".join(['"4"'] * 66)},
@@ -230,7 +246,7 @@ def test_a_revision_needs_no_quotes_because_powershell_drops_them(world):
 
 def test_a_condition_can_have_several_headers(world):
     revision = world.put("a")
-    assert world.ask("PUT", "/kv/a", [("If-Match", '"0"'), ("If-Match", f'"{revision}"')], b"new").code == 200
+    assert world.ask("PUT", "/kv/a", [("If-Match", '"1"'), ("If-Match", f'"{revision}"')], b"new").code == 200
 
 
 @pytest.mark.parametrize("tag", ['"%d"', 'W/"%d"', "*", '"3", "%d"', '"x" , W/"%d"', ',"%d",'])

@@ -77,6 +77,24 @@ def test_a_condition_compares_all_its_fields(world, node, condition, holds):
     )
 
 
+@pytest.mark.parametrize(
+    ("condition", "holds_if_missing"),
+    [
+        ({"revision": 0}, True),
+        ({"create_revision": 0}, True),
+        ({"revision": 0, "create_revision": 0, "exists": False}, True),
+        ({"revision": 0, "exists": True}, False),
+        ({"revision": 0, "create_revision": 1}, False),
+        ({"create_revision": 0, "value": "text"}, False),
+    ],
+    ids=str,
+)
+def test_revision_zero_matches_only_a_missing_key(world, condition, holds_if_missing):
+    world.put("a", b"text")
+    assert transact(world, {"if": [{"key": "a", **condition}]}).json["succeeded"] is False
+    assert transact(world, {"if": [{"key": "none", **condition}]}).json["succeeded"] is holds_if_missing
+
+
 def test_operations_see_earlier_ones(world, node):
     body = {"then": [get("a"), put("a", "5"), {"add": {"key": "a"}}, get("a"), {"delete": {"key": "a"}}, get("a")]}
     results = transact(world, body, node).json["results"]

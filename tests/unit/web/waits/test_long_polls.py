@@ -43,6 +43,14 @@ def test_a_key_need_not_exist_yet(world, node):
     assert poll.response().body == b"new"
 
 
+def test_a_client_that_has_seen_revision_zero_waits_only_while_the_key_is_missing(world):
+    poll = Poll(world, headers={"If-None-Match": "0"})
+    assert poll.is_waiting
+    world.put("k", b"new")
+    assert poll.response().body == b"new"
+    assert Poll(world, headers={"If-None-Match": "0"}).response().body == b"new"
+
+
 def test_a_deleted_key_gives_404(world, node):
     world.put("k")
     poll = Poll(world, node=node)
