@@ -66,12 +66,30 @@ def parse_point_in_time(typed: str, now: datetime) -> TypedPointInTime:
 
 
 def time_text(moment: datetime) -> str:
-    """Format a time for display.
+    """Format a time in UTC, for nodes and for JSON."""
+    return _rfc_3339(moment.astimezone(UTC), "milliseconds")
 
-    The text includes milliseconds, so that passing it to ``--at`` selects the version that was
+
+def local_time_text(moment: datetime) -> str:
+    """Format a time for people: in local time, with its offset.
+
+    ``--at`` reads a time without a zone as local time. So the text means the same moment whether it
+    is typed back with its offset or without. With the milliseconds, it selects the version that was
     written at that time.
     """
-    return moment.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return _rfc_3339(moment.astimezone(), "milliseconds")
+
+
+def as_local_time(text: str) -> str:
+    """Convert a time in RFC 3339 to local time, at its own precision. Leave other text as it is."""
+    try:
+        return _rfc_3339(datetime.fromisoformat(text).astimezone(), "milliseconds" if "." in text else "seconds")
+    except (ValueError, OverflowError, OSError):
+        return text
+
+
+def _rfc_3339(moment: datetime, precision: str) -> str:
+    return moment.isoformat(timespec=precision).replace("+00:00", "Z")
 
 
 def is_future(text: str, now: datetime) -> bool:
@@ -92,7 +110,7 @@ def _time(found: re.Match[str], now: datetime) -> TypedPointInTime:
         return TypedPointInTime(time_text(moment))
     if not zone:
         moment = _in_local_zone(moment)
-    understood = f"{moment:%Y-%m-%d %H:%M:%S} {moment.tzname()}"
+    understood = local_time_text(moment)
     if moment > now:
         advice = "" if found["date"] else ". For an earlier day, give the date, too"
         raise ValueError(f"{understood} is in the future{advice}")

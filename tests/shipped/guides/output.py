@@ -38,7 +38,7 @@ _VARYING = re.compile(
     # Times
     | "(?:expires_in|last_contact_ms|uptime_seconds)":"?[\d.]+
     | ^Minicloud-(?:Expires-In|Last-Contact-Ms):\ .*
-    | \d{4}-\d\d-\d\dT[\d:.]+Z
+    | \d{4}-\d\d-\d\dT[\d:.]+(?:Z|[-+]\d\d:\d\d)
     # The machine
     | "(?:memory|memory_limit|store|max_store|data_dir|disk_free|disk_total)_bytes":\ ?\d+
     # The size of the whole store, and metrics: they depend on the guides that ran before, and on keys that expire

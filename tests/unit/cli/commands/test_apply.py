@@ -194,8 +194,11 @@ def test_without_merge_a_variable_is_a_key_of_its_own(cloudctl, world, monkeypat
 def test_a_value_is_masked_if_its_variable_or_its_key_suggests_a_secret(cloudctl, world, monkeypatch, form):
     fill_shop(world, "api/key/stripe", "secrets/ttl")
     text = "API_KEY_STRIPE=hunter2\nSECRETS_TTL=hunter2\n"
-    shown = merge(cloudctl, monkeypatch, text, "--dry-run", "--hide-secrets", "-o", form).out
-    assert shown.count(b"****") == 4
+    shown = merge(cloudctl, monkeypatch, text, "--dry-run", "-o", form).out
+    if form == "json":
+        assert (shown.count(b'"masked": true'), b'value"' in shown) == (2, False)
+    else:
+        assert shown.count(b"****") == 4
     assert b"hunter2" not in shown
 
 

@@ -37,7 +37,7 @@ def test_find_searches_names_and_values_and_masks_before_it_cuts(cloudctl, setti
     assert cloudctl("find", "MAIL", "shop/", "--values").out == b"shop/mail\tsmtp1\n"
     for chosen in ("plain", "json", "table"):
         shown = cloudctl("find", "db-old", "--values", "--hide-secrets", "-o", chosen).out
-        assert b"****@db-old/jobs" in shown and b"hunter2" not in shown
+        assert (b'"masked": true' if chosen == "json" else b"****@db-old/jobs") in shown and b"hunter2" not in shown
     assert "--show-secrets" in cloudctl("find", "db-old", "--values", on=terminal).err
     assert "hunter2" not in terminal.getvalue()
     assert [cloudctl("find", text).status for text in ("db.old", "", "a\nb")] == [3, 2, 2]

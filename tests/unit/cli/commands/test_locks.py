@@ -1,6 +1,7 @@
 """``locks``, with the real routes on a simulated cluster."""
 
 import json
+import sys
 
 import pytest
 
@@ -73,11 +74,12 @@ def test_holders_are_masked_like_values(cloudctl, network, terminal, form):
     holders = {"db/password": "hunter2", "migration": "postgres://ann:hunter2@db1 \x1b[2J"}
     locks = [{"key": key, "holder": holder, "waiter_count": 0} for key, holder in holders.items()]
     network.serve(SERVER, always=document({"locks": locks}))
-    assert cloudctl("locks", "-o", form).out.count(b"hunter2") == 2
-    assert cloudctl("locks", "-o", form, "--hide-secrets").out.count(b"****") == 2
+    assert cloudctl("locks", "-o", form, "--show-secrets").out.count(b"hunter2") == 2
+    piped = cloudctl("locks", "-o", form).out
+    assert (piped.count(b'"masked": true' if form == "json" else b"****"), b"hunter2" in piped) == (2, False)
 
     assert "--show-secrets" in cloudctl("locks", "-o", form, on=terminal).err
-    assert "ann:****@db1" in terminal.getvalue()
+    assert ("ann:****@db1" in terminal.getvalue()) == (form != "json")
     assert "hunter2" not in terminal.getvalue()
     cloudctl("locks", "-o", form, "--show-secrets", on=terminal)
     assert "hunter2" in terminal.getvalue()
@@ -87,8 +89,13 @@ def test_holders_are_masked_like_values(cloudctl, network, terminal, form):
 def test_a_password_is_masked_although_the_node_has_cut_its_url(cloudctl, world):
     shown = " postgres://ann:hunt".rjust(MAX_HOLDER_BYTES, "x")
     hold(world, "migration", f"{shown}er2@db1".encode())
-    assert rows(cloudctl("locks"))[0]["holder"] == shown
-    assert rows(cloudctl("locks", "--hide-secrets"))[0]["holder"] == shown.replace("hunt", "****")
+    assert rows(cloudctl("locks", "--show-secrets"))[0]["holder"] == shown
+    assert rows(cloudctl("locks"))[0]["holder"] == shown.replace("hunt", "****")
+
+
+def test_a_waiter_masks_the_holder_too(cloudctl, world):
+    hold(world, "migration", b"postgres://ann:hunter2@db1")
+    assert "ann:****@db1" in cloudctl("lock", "migration", "--wait", "1s", "--", sys.executable).err
 
 
 def test_a_limited_token_is_told_which_prefix_it_may_list(cloudctl, network, monkeypatch, tmp_path):

@@ -109,14 +109,10 @@ def test_a_value_that_scripts_capture_gets_no_remark(by_hand, world):
     assert by_hand("add", "hits", "--ttl", "1M", "--timeout", "1M").err == ""
 
 
-def test_the_hint_for_a_folder_shows_no_password(cloudctl, by_hand, world, terminal):
+def test_the_hint_for_a_folder_shows_no_password(cloudctl, by_hand, world):
     world.put("shop/password", b"hunter2")
     world.put("shop/host", b"db1")
     suggested = re.search(r"run 'cloudctl (.*)'", by_hand("get", "shop/").err)[1].split()
     for chosen in ("plain", "table", "json"):
         shown = cloudctl(*suggested, "-o", chosen).out
         assert b"db1" in shown and b"hunter2" not in shown
-    assert "--hide-secrets" in by_hand("get", "--prefix", "shop/").err
-    assert "--hide-secrets" not in cloudctl("get", "shop/").err
-    cloudctl("list", "--values", on=terminal)
-    assert "hunter2" in terminal.getvalue()

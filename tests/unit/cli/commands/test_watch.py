@@ -9,7 +9,8 @@ from twisted.internet.task import deferLater
 
 from minicloud.cli.commands import watch
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, problem, raw, silence, synced
-from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal, pipe_in
+from tests.unit.cli.real_routes import simulated_cluster
 
 pytestmark = pytest.mark.medium
 
@@ -21,7 +22,7 @@ def test_each_change_is_a_line_of_json(network: Network, cloudctl: Cloudctl) -> 
     network.serve(SERVER, EVENT, always=silence)
     done = cloudctl("watch", "a", "--from", "7", "-o", "json", interrupted_after_s=0.2)
     assert done.status == 130
-    assert json.loads(done.out) == {"event": "put", **DATA}
+    assert json.loads(done.out) == {"event": "put", "id": "8", **DATA}
     assert network.seen[0].headers["last-event-id"] == "7"
 
 
@@ -40,6 +41,34 @@ def test_if_the_changes_are_gone_the_hint_is_to_begin_again(network: Network, cl
         1,
         "cloudctl: only the changes after 9\nHint: begin again with 'cloudctl watch --initial'.\n",
     )
+
+
+@pytest.mark.parametrize("reader", ["json", "program"])
+def test_runs_that_each_begin_after_the_last_id_miss_no_change_of_a_revision(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, reader: str
+) -> None:
+    world = simulated_cluster(network, monkeypatch)
+    seen = [("start", str(world.put("start", b"")))]
+    pipe_in(monkeypatch, json.dumps({"then": [{"put": {"key": key, "value": "v"}} for key in "abc"]}).encode())
+    assert cloudctl("txn", "-").status == 0
+    world.put("d", b"v")
+
+    async def run_program(_run, _program, environment, stdin) -> int:
+        seen.append((environment["CLOUDCTL_KEY"], environment["CLOUDCTL_EVENT_ID"]))
+        return 0
+
+    monkeypatch.setattr(watch, "in_thread", run_program)
+    for _ in range(4):
+        arguments = ("-o", "json") if reader == "json" else ("--", sys.executable)
+        printed = cloudctl("watch", "--from", seen[-1][1], "--count", "1", *arguments).out
+        seen += [(event["key"], event["id"]) for event in map(json.loads, printed.splitlines())]
+    assert [key for key, _ in seen] == ["start", "a", "b", "c", "d"]
+
+
+@pytest.mark.parametrize("place", ["", "null", "-1", "17.", "17.0", "1.2.3"])
+def test_from_takes_only_a_revision_or_an_id(cloudctl: Cloudctl, place: str) -> None:
+    refused = cloudctl("watch", "--from", place)
+    assert (refused.status, "such as 17 or 17.2" in refused.err) == (2, True)
 
 
 def test_initial_and_from_cannot_be_combined(cloudctl: Cloudctl) -> None:
@@ -78,6 +107,7 @@ def batches(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatc
 
         async def run_program(_run, _program, environment, stdin) -> int:
             assert (stdin, "CLOUDCTL_KEY" in environment) == (b"", False)
+            assert environment["CLOUDCTL_EVENT_ID"] == environment["CLOUDCTL_REVISION"]
             revisions.append(environment["CLOUDCTL_REVISION"])
             await deferLater(network.clock, program_takes_s)
             return 0

@@ -1,7 +1,7 @@
-"""``history``, ``apply`` and ``undo`` mask secrets on a terminal, or if they are asked to."""
+"""Previews and listings mask secrets, wherever their output goes."""
 
 import json
-from base64 import b64decode
+import sys
 from contextlib import redirect_stderr
 
 import pytest
@@ -23,6 +23,8 @@ PREVIEWS = [
     "apply shop.yaml --prefix shop/ --check",
 ]
 
+LISTINGS = ["list shop/ --values", "find db/ --values", "watch shop/ --initial --count 2"]
+
 
 @pytest.fixture
 def first(network, monkeypatch, tmp_path):
@@ -37,21 +39,41 @@ def first(network, monkeypatch, tmp_path):
     return revision
 
 
-@pytest.mark.parametrize("command", PREVIEWS)
-def test_a_terminal_masks_by_default_and_a_pipe_on_request(cloudctl, first, terminal, command):
-    for output in ([], ["--full"], ["-o", "plain"], ["-o", "json"]):
+@pytest.mark.parametrize("command", PREVIEWS + LISTINGS)
+def test_a_terminal_and_a_pipe_mask_unless_asked_not_to(cloudctl, first, terminal, command):
+    for output in ([], ["-o", "plain"], ["-o", "json"], *[["--full"]] * (command in PREVIEWS)):
         words = [*command.format(first=first).split(), *output]
-        masked, shown = RecordingTerminal(), RecordingTerminal()
-        assert REMARK in cloudctl(*words, on=masked).err
-        assert REMARK not in cloudctl(*words, "--show-secrets", on=shown).err
-        piped = cloudctl(*words)
-        hidden = cloudctl(*words, "--hide-secrets")
-        assert REMARK not in piped.err + hidden.err
-        for text in (masked.getvalue(), hidden.out.decode()):
-            assert "hunter2" not in text
-            assert "shop/db/password" in text and "db2" in text
-        for text in (shown.getvalue(), piped.out.decode()):
-            assert "hunter2" in text and "****" not in text
+        on_terminal = RecordingTerminal()
+        watched = cloudctl(*words, on=on_terminal)
+        piped, hidden, shown = (cloudctl(*words, *option) for option in ([], ["--hide-secrets"], ["--show-secrets"]))
+        assert (watched.err.count(REMARK), piped.err.count("--show-secrets")) == (1, 1)
+        assert "--show-secrets" not in hidden.err + shown.err
+        assert piped.out == hidden.out
+        for text in (on_terminal.getvalue(), piped.out.decode()):
+            assert "hunter2" not in text and "shop/db/password" in text
+            assert ("****" in text, "db2" in text, '"masked": true' in text) == (
+                (False, False, True) if "json" in output else (True, True, False)
+            )
+        assert b"hunter2" in shown.out and b"****" not in shown.out
+
+        gives_values = command.startswith(("list", "find")) or (command.startswith("history") and "json" in output)
+        assert watched.status == hidden.status == shown.status == (4 if "--check" in command else 0)
+        assert piped.status == (1 if gives_values else shown.status)
+
+
+def test_a_listing_fails_only_for_a_mask_that_it_has_printed(cloudctl, network, monkeypatch):
+    world = simulated_cluster(network, monkeypatch)
+    for key in ("a", "b", "c", "password"):
+        world.put(key, b"v")
+    monkeypatch.setattr("minicloud.cli.commands.keys.MAX_PAGE_ITEMS", 2)
+    assert cloudctl("list", "--values", "--limit", "3").status == 0
+    assert cloudctl("list").status == 0
+    assert cloudctl("list", "--values").status == 1
+
+
+def test_the_program_of_a_watch_cannot_get_masks(cloudctl):
+    refused = cloudctl("watch", "--hide-secrets", "--", sys.executable)
+    assert (refused.status, "gets the values" in refused.err) == (2, True)
 
 
 @pytest.mark.parametrize(
@@ -65,9 +87,9 @@ def test_the_preview_before_a_write_is_masked_but_the_real_value_is_stored(cloud
     assert stored in cloudctl("get", "shop/db/url").out
 
 
-def test_a_pipeline_masks_the_preview_before_a_write_only_on_request(cloudctl, first):
-    assert "hunter2" in cloudctl("undo", "shop/db/url", "--yes").err
-    assert "hunter2" not in cloudctl("undo", "shop/db/url", "--yes", "--hide-secrets").err
+def test_a_pipeline_masks_the_preview_before_a_write(cloudctl, first):
+    assert "hunter2" not in cloudctl("undo", "shop/db/url", "--yes").err
+    assert "hunter2" in cloudctl("undo", "shop/db/url", "--yes", "--show-secrets").err
 
 
 @pytest.mark.parametrize("command", ["get shop/db/password -o json", "export shop/"])
@@ -82,7 +104,7 @@ def test_hidden_values_stay_hidden_and_need_no_remark(cloudctl, first, terminal)
     assert "db2" not in terminal.getvalue()
 
 
-@pytest.mark.parametrize("command", PREVIEWS)
+@pytest.mark.parametrize("command", PREVIEWS + LISTINGS)
 def test_the_two_options_exclude_each_other(cloudctl, command):
     refused = cloudctl(*command.format(first=1).split(), "--show-secrets", "--hide-secrets")
     assert refused.status == 2 and "not both" in refused.err
@@ -112,14 +134,15 @@ def test_a_mask_says_whether_its_secret_has_changed(key, old, new, line):
     assert DiffRenderer().lines(change) == [line]
 
 
-def test_json_keeps_its_fields_also_for_a_value_that_is_not_text(cloudctl, network, monkeypatch):
+def test_json_omits_only_the_values_with_a_secret_even_if_they_are_not_text(cloudctl, network, monkeypatch):
     world = simulated_cluster(network, monkeypatch)
-    for value in (b"\xffone", b"two", b"\xffthree"):
-        world.put("tls/key", value)
+    for value in (b"db://x", b"\xff db://a:one@x", b"db://y"):
+        world.put("url", value)
     plain, masked = (
-        json.loads(cloudctl("history", "--diff", "-o", "json", *options).out)["versions"]
-        for options in ([], ["--hide-secrets"])
+        json.loads(cloudctl("history", "--diff", "-o", "json", option).out)["versions"]
+        for option in ("--show-secrets", "--hide-secrets")
     )
-    assert [list(version) for version in masked] == [list(version) for version in plain]
-    assert (masked[0]["previous_value"], b64decode(masked[0]["value_base64"])) == ("****", b"****(changed)")
-    assert (b64decode(masked[1]["previous_value_base64"]), masked[1]["value"]) == (b"****", "****(changed)")
+    del plain[0]["previous_value_base64"], plain[1]["value_base64"]
+    plain[0].pop("previous_value", None)
+    plain[1].pop("value", None)
+    assert masked == [{**plain[0], "masked": True}, {**plain[1], "masked": True}, plain[2]]
