@@ -71,13 +71,12 @@ export function startFeed(listener) {
     let isFailing = false;
     const request = (signal) => {
       const after = position === null ? "" : `&samples_after=${position.sample}&changes_after=${position.change}`;
-      // An older node sends no samples of other members, and would reject this parameter.
       const membersAfter = position?.memberSample ? `&member_samples_after=${position.memberSample}` : "";
       return getJson(`${PATH}?format=json${after}${membersAfter}`, signal);
     };
     const onResponse = (response) => {
       for (const name of ["cluster", "rates", "changes"]) pass(name, response[name], position === null);
-      if (response.member_rates) pass("member_rates", response.member_rates);
+      pass("member_rates", response.member_rates);
       position = positionAfter(position, response);
       listener.onResponse(pollingReason);
       if (isFailing && closeStream === null) open();

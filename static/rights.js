@@ -26,10 +26,10 @@ async function load() {
   } catch (error) {
     if (!isRequestError(error)) throw error;
     if (isUnauthorized(error)) found = { ...UNKNOWN, isRejected: true };
-    if (!isUnauthorized(error) && error.code !== "unknown_path") retryTimer = setTimeout(load, RETRY_MS);
+    else retryTimer = setTimeout(load, RETRY_MS);
   }
   if (token.get() !== sent) return;
-  current = { ...UNKNOWN, ...found }; // Behind a load balancer, a node of 0.5 may respond.
+  current = { ...UNKNOWN, ...found };
   wasAccepted ||= sent !== "" && current.role !== "none";
   // base.css hides the classes "for-admin" and "for-writers" accordingly.
   document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";

@@ -6,7 +6,7 @@ twice. See ``minicloud.kv.idempotency``.
 A *series* is a sequence of ascending Idempotency-Keys. A call has exclusive use of a series until
 the call ends. So the next write in a series tells the nodes that the previous write will not be
 retried, and that they can forget its outcome. Nodes therefore remember only as many outcomes as
-there were concurrent calls. Older nodes treat each Idempotency-Key as an opaque string.
+there were concurrent calls.
 """
 
 from __future__ import annotations

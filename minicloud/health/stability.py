@@ -183,7 +183,7 @@ def _step_for(stalls: Sequence[StallDocument]) -> str:
 def _unequal_timeouts(cluster: ClusterHealth) -> Iterator[Verdict]:
     """Yield a finding if a member would give up on a voter's heartbeats too soon.
 
-    Every voter counts, because it may lead next. Nodes before 0.15 report neither setting.
+    Every voter counts, because it may lead next.
     """
     slowest = max(cluster.voters, key=lambda node: node.status.heartbeat_ms, default=None)
     if slowest is None:

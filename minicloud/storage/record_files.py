@@ -1,8 +1,7 @@
 """``<name>.record``: small facts that a node must remember across restarts, one in each file.
 
-minicloud 0.2 ignores these files, so a node can be downgraded to that release. If 0.2 rebuilds the
-data folder, the folder gets a new instance id, but the old record files stay in place. Each record
-therefore stores the instance id of its folder, and is ignored if that id no longer matches.
+Each record stores the instance id of its folder, and is ignored if that id does not match. Such
+records exist in a folder that minicloud 0.2 has rebuilt, because it left these files in place.
 
 A record is a msgspec Struct. Unknown fields are ignored, so a later version may add fields.
 """

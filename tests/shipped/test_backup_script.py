@@ -345,8 +345,7 @@ def test_node_exporter_serves_the_time_of_each_job(machine: Path) -> None:
 
 
 def backup(instance: str = "a", name: str = "prod", job: str = "backups") -> str:
-    label = f',backup="{name}"' if name else ""
-    return f'{METRIC}{{job="{job}",instance="{instance}"{label}}}'
+    return f'{METRIC}{{job="{job}",instance="{instance}",backup="{name}"}}'
 
 
 def up(instance: str = "a", job: str = "backups") -> str:
@@ -375,10 +374,9 @@ SITUATIONS = {
     "the machine dies": ({up(): DIES, backup(): "1 stale"}, FROM_DAY_2),
     "it dies under another job": ({up(job="node"): DIES, backup(job="node"): "1 stale"}, FROM_DAY_2),
     "it dies beside another": ({up(): DIES, backup(): "1 stale", up("b"): UP, backup("b"): nightly()}, FROM_DAY_2),
-    "it dies and is no target any more": ({backup(name="", job="node"): "1 stale"}, [(27.5, 168)]),
+    "it dies and is no target any more": ({backup(job="node"): "1 stale"}, [(27.5, 168)]),
     "the file vanishes": ({up(): UP, backup(): "1 stale"}, FROM_DAY_2),
     "it vanishes beside another machine": ({up(): UP, backup(): "1 stale"} | OTHER_MACHINE, FROM_DAY_2),
-    "it vanishes there without a label": ({up(): UP, backup(name=""): "1 stale"} | OTHER_MACHINE, FROM_DAY_2),
     "it vanishes there under another job": (
         {up(job="node"): UP, backup(job="node"): "1 stale"} | OTHER_MACHINE,
         [(27.5, 168)],
@@ -395,7 +393,6 @@ SITUATIONS = {
         {up(): "1 stale", backup(): "1 stale", up("b"): "_x48 1x480", backup("b"): f"_x48 {nightly(1)}"},
         NEVER,
     ),
-    "the script is upgraded": ({up(): UP, backup(name=""): "1x47 stale", backup(): f"_x48 {nightly(1)}"}, NEVER),
     "a second job fails": ({up(): UP, backup(name="dev"): nightly(), backup(): "1x528"}, FROM_DAY_2),
     "a second job vanishes": ({up(): UP, backup(name="dev"): nightly(), backup(): "1 stale"}, [(27.5, 168)]),
     "a second machine fails": ({up(): UP, backup(): "1x528", up("b"): UP, backup("b"): nightly()}, FROM_DAY_2),

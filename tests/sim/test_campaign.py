@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from minicloud.wire.handshake import FORMAT
 from tests.sim import campaign as campaigns
 from tests.sim.campaign import NODES, Campaign, first_seed, parse_kinds, parse_nodes, run_campaign, summary
 from tests.sim.faults import FAULTS
@@ -55,9 +54,8 @@ def test_faults_raise_no_false_alarm_of_the_verification(operations, seed):
     assert "hashes compared" in result.reached
 
 
-def test_half_of_the_seeds_have_basic_operations_and_all_have_the_newest_format():
+def test_half_of_the_seeds_have_basic_operations():
     settings = [campaign(16).plan(seed).settings for seed in range(1001, 1017)]
-    assert {each.format for each in settings} == {FORMAT}
     assert sum(each.all_operations for each in settings) == 8
     assert len({(each.all_operations, each.small_turns) for each in settings}) == 4
 

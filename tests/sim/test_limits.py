@@ -11,7 +11,7 @@ from minicloud.web.listings import exports
 from tests.sim.limits import limited
 from tests.sim.settings import SimSettings
 
-SMALLEST = SimSettings(small_turns=True, small_rewrites=True, small_history=True, format=1, tick_ms=50)
+SMALLEST = SimSettings(small_turns=True, small_rewrites=True, small_history=True, tick_ms=50)
 
 
 def constants():

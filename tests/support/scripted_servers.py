@@ -159,7 +159,7 @@ def redirect(location: str) -> Responder:
 
 def synced(revision: int) -> bytes:
     """Return the event that tells a watch that it is up to date."""
-    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
+    return b'event: synced\nid: %d\ndata: {"revision":%d,"ends_revision":true}\n\n' % (revision, revision)
 
 
 def silence(request: Any) -> int:

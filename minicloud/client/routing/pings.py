@@ -30,10 +30,7 @@ from minicloud.client.routing.timeouts import READ_TIMEOUT_S, SHORTEST_RETRY_S
 from minicloud.client.transports.interface import Outcome, Signal, Transport
 
 PING = ClientRequest("GET", "/raft/ping", waits=True)
-"""A request that succeeds if the node and its leader are alive.
-
-A node before 0.6 responds with 404, which proves at least that the node itself is alive.
-"""
+"""A request that succeeds if the node and its leader are alive."""
 
 
 @frozen

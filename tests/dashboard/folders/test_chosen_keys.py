@@ -10,7 +10,6 @@ import pytest_twisted
 
 from tests.dashboard.support.accessibility import AccessibilityTree
 from tests.dashboard.support.browser import Browser, Page
-from tests.dashboard.support.held_responses import Requests
 from tests.dashboard.support.keys_page import KeysPage
 from tests.dashboard.support.pairs_page import (
     SHOP,
@@ -216,20 +215,6 @@ async def test_other_previews_offer_no_choice(node: Node, browser: Browser, job:
     await keys.page.fill("pair-target", target)
     await keys.click("mode-overwrite", "Preview: ", "pair-message")
     assert await offers(keys.page) == {}
-
-
-@pytest_twisted.ensureDeferred
-async def test_an_older_leader_needs_an_upgrade(node: Node, browser: Browser) -> None:
-    keys = await open_keys(browser, node)
-    await compare(keys)
-    await tick(keys.page, "host")
-    await press(keys.page, "Copy 1 key to “shop/”…", "Preview: ")
-    requests = await Requests.intercept(keys)
-    refusal = "Response.json({code: 'bad_parameter', unknown_parameter: 'chosen'}, {status: 400})"
-    await requests.replace(f"path.includes('chosen') ? {refusal} : null")
-    await keys.page.click("pair-write")
-    await keys.page.until_text("pair-message", "needs an upgrade to 0.13")
-    assert "needs an upgrade" in await keys.click("pair-preview", "Nothing was written", "pair-message")
 
 
 @pytest.mark.always

@@ -424,8 +424,6 @@ async def test_failures_keep_the_text_and_a_lost_response_counts_as_saved(node: 
     await table.press("Delete level")
     await requests.replace("path.startsWith('/apply') ? new Response('', {status: 502}) : null")
     assert "may have taken effect" not in await table.review_fails("Not saved")
-    await requests.replace("method === 'POST' ? Response.json({unknown_parameter: 'merge'}, {status: 400}) : null")
-    assert "upgrade to 0.13" in await table.review_fails("Nothing was written")
 
     await requests.replace(f"{IS_WRITE} ? new Response('', {{status: 504}}) : null")
     await requests.hold(IS_WRITE)

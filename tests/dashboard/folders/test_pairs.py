@@ -165,7 +165,7 @@ async def test_an_edit_withdraws_the_preview_even_if_that_is_late(node: Node, br
 
 @pytest.mark.always
 @pytest_twisted.ensureDeferred
-async def test_a_lost_response_and_an_older_node_are_explained(node: Node, browser: Browser) -> None:
+async def test_a_lost_response_is_explained(node: Node, browser: Browser) -> None:
     keys = await begin(browser, node, "copy")
     requests = await Requests.intercept(keys)
     await preview(keys, "sandbox/")
@@ -173,11 +173,6 @@ async def test_a_lost_response_and_an_older_node_are_explained(node: Node, brows
     await keys.page.click("pair-write")
     await keys.page.until_text("pair-message", "may have taken effect")
     await keys.click("pair-preview", "Nothing to copy", "pair-message")
-    await preview(keys, "spare/")
-    await requests.replace("method === 'POST' ? Response.json({code: 'unknown_path'}, {status: 404}) : null")
-    await keys.page.click("pair-write")
-    await keys.page.until_text("pair-message", "needs an upgrade")
-    await preview(keys, "spare/", "needs an upgrade")
 
 
 @pytest_twisted.ensureDeferred

@@ -146,17 +146,6 @@ async def test_writes_are_numbered_and_concurrent_ones_share_no_series(browser: 
     assert numbers == ("1", "2", "1")
 
 
-@pytest_twisted.ensureDeferred
-async def test_a_cluster_that_is_too_old_for_an_idempotency_key_gets_none(browser: Browser, node: Node) -> None:
-    page = (await open_keys(browser, node)).page
-    await page.evaluate("""(() => {
-        const real = window.fetch;
-        const refusal = () => Response.json({code: "upgrade_needed", retryable: true}, {status: 503});
-        window.fetch = (path, options) => (options.headers["Idempotency-Key"] ? refusal() : real(path, options));
-    })()""")
-    await KeysPage(page).create("shop/new", "value")
-
-
 SUSPENDED = "Response.json({code: 'suspended', retryable: true}, {status: 503})"
 PARTLY_DONE = "Response.json({code: 'suspended', retryable: true, revisions: [7]}, {status: 503})"
 PROXY_TIMEOUT = "new Response('', {status: 504})"

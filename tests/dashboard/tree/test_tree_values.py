@@ -5,7 +5,6 @@ import pytest_twisted
 
 from tests.dashboard.support.browser import Browser
 from tests.dashboard.support.fake_nodes import FakeNodes
-from tests.dashboard.support.held_responses import Requests
 from tests.dashboard.support.keys_page import FOLLOWING, ROWS, KeysPage
 
 pytestmark = pytest.mark.takes_turns
@@ -89,14 +88,3 @@ async def test_the_search_finds_and_follows_keys_in_any_case(browser: Browser, n
     nodes.announce("MAIL_HOST")
     await keys.page.until_text("tree-count", "3 keys contain")
     assert await keys.names() == ["DB_HOST", "MAIL_HOST", "db/host"]
-
-
-@pytest_twisted.ensureDeferred
-async def test_the_search_works_with_a_node_that_cannot_ignore_case(browser: Browser, nodes: FakeNodes) -> None:
-    nodes.put_all("DB_HOST", "db/host")
-    keys = await KeysPage.open(browser, nodes)
-    requests = await Requests.intercept(keys)
-    refusal = "Response.json({code: 'bad_parameter', unknown_parameter: 'ignore_case'}, {status: 400})"
-    await requests.replace(f"path.includes('ignore_case') ? {refusal} : null")
-    await keys.page.fill("search", "host")
-    await keys.page.until_text("tree-count", "1 key contains")

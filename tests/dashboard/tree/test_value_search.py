@@ -95,17 +95,3 @@ async def test_the_search_goes_on_after_empty_pages(node: Node, browser: Browser
     await keys.page.click("in-values")
     await keys.message("1 key contains “db-old” in the name or value. Searched all 12.", "tree-count")
     assert any("in_values" in url and "cursor" in url for url in keys.requests())
-
-
-@pytest_twisted.ensureDeferred
-async def test_an_older_node_needs_an_upgrade(node: Node, browser: Browser) -> None:
-    keys = await search_names(browser, node)
-    requests = await Requests.intercept(keys)
-    refusal = "Response.json({code: 'bad_parameter', unknown_parameter: 'in_values'}, {status: 400})"
-    await requests.replace(f"path.includes('in_values') ? {refusal} : null")
-    await keys.page.click("in-values")
-    await keys.page.until_text("tree-message", "needs an upgrade")
-    await keys.page.until_text("tree-count", "The search has failed.")
-    await requests.replace("null")
-    await keys.page.click("tree-retry")
-    await keys.page.until_text("tree-count", "1 key contains")

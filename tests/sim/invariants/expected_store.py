@@ -9,7 +9,7 @@ from minicloud.kv.commands import Expire
 from minicloud.kv.ranges import KeyRange
 from minicloud.raft.entries import Entry
 from minicloud.raft.role import Role
-from minicloud.wire.handshake import CHECKPOINT_FORMAT, HISTORY_FORMAT
+from minicloud.wire.handshake import HISTORY_FORMAT
 from tests.sim.history_model import check_history
 from tests.sim.model import Model, others_of
 from tests.sim.violation import Violation
@@ -109,7 +109,6 @@ class ExpectedStore:
         is_working = (
             raft.role is Role.LEADER
             and raft.current_term == entry.term
-            and raft.configuration.format >= CHECKPOINT_FORMAT
             and process.node._expiry._not_before_s <= process.clock.seconds()  # no Expire is under way
         )
         if is_working and self._last is not None and self._last[1] == entry.term:

@@ -20,7 +20,7 @@ from minicloud.kv.commands import (
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch.buffer import Position, WatchedKeys
-from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
+from minicloud.node.errors import ChangesCompacted, StoreFull
 from minicloud.node.housekeeping import expiry
 from minicloud.node.settings import HISTORY_SHARE
 from minicloud.node.snapshots import clean_ups, log_retention
@@ -103,14 +103,7 @@ def test_writes_of_one_batch_keep_their_own_attributions():
 
 def test_an_upgraded_cluster_keeps_no_history_until_a_rule_is_set():
     world = world_of(all_operations=True, founding_format=LEASES_FORMAT)
-    world.machines["n3"].format = LEASES_FORMAT
-    world.restart("n3")
     leader = elect(world, "n1")
-    for command in (SetRule("", 1, 1), Forget("k"), Rewrite(())):
-        assert isinstance(submit(world, command), UpgradeNeeded)
-    world.machines["n3"].format = FORMAT
-    world.restart("n3")
-    world.until(lambda: leader.node.cluster_format == FORMAT, 5.0)
     lost = propose(world, Put("k", b"1")).revision
     propose(world, Put("k", b"2"))
     assert (leader.node.store.history.rules, values(leader)) == ([], [b"2"])
@@ -122,17 +115,9 @@ def test_an_upgraded_cluster_keeps_no_history_until_a_rule_is_set():
     check(world)
 
 
-def test_format_7_begins_after_the_last_upgrade_even_if_its_first_stamp_is_lost():
+def test_the_store_learns_of_a_raised_format_even_if_its_first_stamp_is_lost():
     world = world_of(all_operations=True, founding_format=HISTORY_FORMAT)
-    world.machines["n3"].format = HISTORY_FORMAT
-    world.restart("n3")
     leader = elect(world, "n1")
-    propose(world, Put("k", b"1"))
-    settle(world)
-    assert [process.node.store.history.format for process in world.up] == [0, 0, 0]
-
-    world.machines["n3"].format = FORMAT
-    world.restart("n3")
     world.until(lambda: leader.node.cluster_format == FORMAT, 5.0)
     settle(world)
     isolate(world, "n1")

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import Expire, Put
-from minicloud.node.housekeeping import ttl_time
-from minicloud.wire.handshake import COMMANDS_FORMAT
+from minicloud.kv.commands import Put
 from tests.sim.scenarios.changes import restart_of_all
 from tests.sim.scenarios.expiring import cluster_with_key, exists, expire_despite_elections, transfer
 from tests.sim.stage import (
@@ -21,9 +19,7 @@ from tests.sim.stage import (
     propose,
     rejoin,
     settle,
-    world_of,
 )
-from tests.support.stores import command_of
 
 HOUR_S = 3600
 
@@ -181,20 +177,3 @@ def test_an_idle_cluster_without_ttls_writes_nothing():
     world.restart("n2")
     world.run(2.0)
     assert world.store("n1").applied_index == before
-
-
-def test_no_checkpoint_is_written_until_every_member_is_upgraded(monkeypatch):
-    monkeypatch.setattr(ttl_time, "MAX_SAMPLES", 4)
-    world = world_of(all_operations=True, founding_format=COMMANDS_FORMAT, snapshot_entries=None)
-    world.machines["n3"].format = COMMANDS_FORMAT
-    world.restart("n3")
-    leader = elect(world, "n1")
-    propose(world, Put("lock", b"1", ttl_ms=1000))
-    for _ in range(13):
-        world.run(0.1)
-        propose(world, Put("renewed", b"1", ttl_ms=1000))
-    assert not exists(world)
-    assert len(leader.node._expiry.time._samples) <= 4
-    log = leader.raft.log
-    expires = [command_of(entry) for entry in log.between(1, log.last_index) if isinstance(command_of(entry), Expire)]
-    assert [command.checkpoint for command in expires] == [None]

@@ -183,13 +183,3 @@ def test_a_waiter_reports_no_refusal_while_an_unanswered_ticket_is_left(network,
     network.serve(A, *beginning, always=lambda each: (waiting if each.method == b"POST" else NO_LEADER)(each))
     with pytest.raises(OutcomeUnknown, match="A retry was refused"):
         network.result(kv.lock("job", 60, timeout_s=3).acquire())
-
-
-@pytest.mark.parametrize(
-    "refusal",
-    [problem(400, "bad_request", "DELETE /leases takes no Idempotency-Key"), problem(503, "upgrade_needed")],
-)
-def test_an_older_cluster_revokes_leases_without_an_idempotency_key(network, kv, refusal):
-    network.serve(A, LOST, refusal, document({"revoked": 2, "revision": 12}))
-    assert network.result(kv.revoke_leases("shop")) == 2
-    assert ["idempotency-key" in seen.headers for seen in network.seen] == [True, True, False]

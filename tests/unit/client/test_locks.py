@@ -13,9 +13,8 @@ from twisted.web.client import Agent
 from minicloud.client import LeaseLost, LockLost, LockTaken, OutcomeUnknown, TwistedClient, Unavailable
 from minicloud.client.locks import LockState
 from minicloud.node.errors import UpgradeNeeded
-from minicloud.web.routing import RouteTable, unknown_path
 from tests.sim.stage import rejoin
-from tests.support.scripted_servers import PUT_DONE, Network, document, problem, silence
+from tests.support.scripted_servers import Network, document
 from tests.support.world import TURN_S, RealWorld, new_cluster
 
 TTL_S = 3.0
@@ -283,33 +282,6 @@ def refuse(command: object, timeout_s: float, on_outcome: Any, attribution: obje
     on_outcome(UpgradeNeeded())
 
 
-@pytest.mark.parametrize("older", ["node", "member"])
-def test_with_older_nodes_a_lock_is_a_conditional_put(
-    world: LockWorld, monkeypatch: pytest.MonkeyPatch, older: str
-) -> None:
-    queued, racing = world.lock(), world.lock()
-    world.result(queued.acquire())
-    find = RouteTable.find
-
-    def find_old_route(table: RouteTable, method: bytes, path: bytes) -> Any:
-        if path.startswith(b"/locks/"):
-            raise unknown_path()
-        return find(table, method, path)
-
-    with monkeypatch.context() as patch:
-        if older == "node":
-            patch.setattr(RouteTable, "find", find_old_route)
-        else:
-            patch.setattr(world.node()._waiters, "_submit", refuse)
-        waiting = world.start(racing.acquire())
-        world.pass_time(0.1)
-    assert (waiting.called, waiters(world)) == (False, 0)
-    world.result(queued.release())
-    world.result(waiting)
-    with pytest.raises(LockTaken):
-        world.result(world.lock(timeout_s=0).acquire())
-
-
 def test_a_lease_says_at_once_that_it_waits_for_the_upgrade(world: LockWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(world.node(), "submit", refuse)
     with pytest.raises(Unavailable, match="waits for that upgrade") as caught:
@@ -354,15 +326,6 @@ def test_a_lease_tells_within_its_ttl_that_it_is_lost(world: LockWorld, cause: s
     with pytest.raises(LeaseLost):
         world.result(holding)
     assert lost_at[0] - started_at <= TTL_S + 0.01
-
-
-def test_a_lock_is_tried_on_older_nodes_although_the_first_server_is_frozen() -> None:
-    network = Network()
-    network.serve("a:1", always=silence)
-    network.serve("b:1", problem(404, "unknown_path"), document(PUT_DONE))
-    lock = network.client("a:1", "b:1").lock("k", timeout_s=0)
-    network.result(lock.acquire())
-    assert lock.fence == "k:12"
 
 
 @pytest.mark.parametrize("timeout_s", [0, 0.1, 3])

@@ -12,10 +12,17 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.selectreactor import SelectReactor
 
-from minicloud.client import Client, ClientClosed, InvalidResponse, TwistedClient, Unauthorized, Unavailable
-from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
+from minicloud.client import (
+    Client,
+    ClientClosed,
+    InvalidResponse,
+    MirrorSnapshot,
+    TwistedClient,
+    Unauthorized,
+    Unavailable,
+)
 from minicloud.client.runtime import Runtime
-from minicloud.client.streams.mirror_feed import QUIET_S, Feed
+from minicloud.client.streams.mirror_feed import QUIET_S, STALE_AFTER_S, Feed
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
 from tests.support.scripted_servers import document, problem, raw, silence, synced
 
@@ -136,17 +143,6 @@ def test_going_through_the_keys_does_not_hide_later_changes(network, node, setti
     for revision, key in enumerate(settings, 8):
         node.send(put(key, revision, str(revision)))
         assert (network.result(settings.wait()), settings[key]) == (True, b"%d" % revision)
-
-
-def test_with_an_older_node_the_next_change_or_heartbeat_shows_the_end_of_a_revision(node, settings):
-    node.send(put("host", 5, "5.1"), put("port", 5, "5.2"))
-    assert settings == pair(1)
-    node.send(put("host", 6, "6.1"), heartbeat("6.1"))
-    assert settings == pair(5)
-    node.send(put("port", 6, "6.2"), heartbeat(6))
-    assert settings == pair(6)
-    node.send(put("user", 7, "7"))
-    assert settings["user"] == b"7"
 
 
 def test_a_new_listing_shows_as_a_whole_even_if_it_interrupts_a_revision_and_is_interrupted(node, settings):

@@ -18,8 +18,8 @@ def idempotency_keys(network: Network) -> list[str | None]:
 
 @pytest.mark.parametrize(
     "failures",
-    [(NO_LEADER, NO_LEADER), (UNKNOWN, problem(503, "upgrade_needed", retryable=True))],
-    ids=["no leader", "older leader"],
+    [(NO_LEADER, NO_LEADER), (UNKNOWN, NO_LEADER)],
+    ids=["no leader", "unknown outcome"],
 )
 def test_each_retry_has_the_idempotency_key_of_the_first_attempt(network: Network, failures) -> None:
     network.serve(A, *failures, DONE)

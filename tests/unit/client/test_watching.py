@@ -213,17 +213,11 @@ def test_the_connection_is_closed_when_nobody_reads_any_more(network: Network) -
 
 
 FORGOTTEN = stream(b"retry: 1000\nid: 7\n\n", b": compacted: This node knows only the changes after revision 9\n\n")
-"""What a node of 0.4 sends again and again if a change after revision 7 has a forgotten value."""
-
-
-def test_it_ends_if_the_changes_are_gone_although_the_status_is_200(network: Network) -> None:
-    network.serve(A, always=FORGOTTEN)
-    with pytest.raises(Compacted, match="after revision 9"):
-        network.result(anext(network.client(A).watch(after=7)))
+"""How a node ends a stream if it has dropped a change after revision 7 meanwhile."""
 
 
 def test_it_lists_the_keys_again_if_the_changes_are_gone_although_the_status_is_200(network: Network) -> None:
-    network.serve(A, stream(synced(7)), FORGOTTEN, FORGOTTEN, stream(put("k", 10), synced(10), ends=False))
+    network.serve(A, stream(synced(7)), FORGOTTEN, COMPACTED, stream(put("k", 10), synced(10), ends=False))
     assert seen(network, network.client(A).watch(initial=True), 2) == [("synced", "", 7), ("put", "k", 10)]
 
 

@@ -60,13 +60,13 @@ def test_a_damaged_data_folder_is_replaced_once_the_cluster_has_added_the_node_a
     assert b"an-instance" in startup.files.content(f"damaged-1/{IDENTITY_FILE}")
 
 
-@pytest.mark.parametrize(("response", "limits"), [(400, ["replace", None]), (409, ["replace"])])
-def test_only_a_member_of_an_older_version_is_asked_again_without_the_limit(response: int, limits: list) -> None:
+@pytest.mark.parametrize("response", [400, 409])
+def test_a_member_that_refuses_is_not_asked_again_without_the_limit(response: int) -> None:
     startup, damage = damaged()
     startup.others.status, startup.others.join = {A: status("a-cluster")}, {A: response}
     begin_rebuilding(startup, damage)
     sent = zip(startup.others.join_attempts, startup.others.join_requests, strict=True)
-    assert [json.loads(request.body).get("only") for (_, base), request in sent if base == A] == limits
+    assert [json.loads(request.body).get("only") for (_, base), request in sent if base == A] == ["replace"]
 
 
 @pytest.mark.parametrize("response", [connection_refused(), status(), status("a-cluster"), "silence"])

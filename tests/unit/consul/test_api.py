@@ -92,12 +92,6 @@ def test_a_write_outlasts_a_leader_that_steps_down_or_stops(consul, monkeypatch)
         assert document(waiting.response()) is True
 
 
-def test_a_leader_of_an_older_version_is_named_as_the_reason(consul):
-    consul.world.servers[consul.world.id_of("leader")].application.dialect = None
-    code, said = error(consul.ask("PUT", f"session/renew/{UNKNOWN}"))
-    assert (code, "older version" in said) == (500, True)
-
-
 def test_a_renewal_is_served_at_the_connection_limit(make_client):
     consul = make_client(max_connections=4)
     session = consul.session()

@@ -7,18 +7,15 @@ import attrs
 import pytest
 from attrs import evolve
 
-from minicloud import __version__
 from minicloud.common.status import RaftStatusDocument
 from minicloud.health import GUIDES, Observed, ReportedStatus, judge, judge_without_status, restart_risks
-from minicloud.health.maintenance import SAME_FORMAT_RELEASES
-from minicloud.wire.handshake import FORMAT
 from tests.support.leader_changes import record
 from tests.support.processes import TOP
 
 GIB, DAY_S = 2**30, 86400
 
-OLD = {"term": 2, "leader_id": "n1", "last_contact_ms": 10, "uptime_seconds": 99.0, "version": "0.2.0"}
-CURRENT = OLD | {"version": "0.3.0", "cluster_id": "c", "failed_links": {}, "commit_index": 9000, "applied_index": 9000}
+CURRENT = {"term": 2, "leader_id": "n1", "last_contact_ms": 10, "uptime_seconds": 99.0, "version": "0.30.0"}
+CURRENT |= {"format": 8, "cluster_id": "c", "failed_links": {}, "commit_index": 9000, "applied_index": 9000}
 LEADERLESS = {"state": "Candidate", "leader_id": None}
 
 
@@ -200,20 +197,36 @@ def test_a_step_that_cannot_be_undone_comes_with_a_warning() -> None:
     cut_off = judge([node("n1", **LEADERLESS), silent("n2", None), silent("n3", None)])
     assert "quorum of their own" in cut_off.next_step
     assert cut_off.next_step.endswith("it can lose writes.")
-    assert judge([node("n1"), node("n2"), node("n3", OLD)]).next_step.startswith("Take a backup")
+    assert judge([node("n1"), node("n2"), node("n3", version="0.31.0", format=9)]).next_step.startswith("Take a backup")
 
 
 @pytest.mark.parametrize(
-    ("other", "warns"), [("0.6.0", False), ("0.10.0", False), ("0.1.0", True), ("0.5.0", True), ("99.0.0", True)]
+    ("version", "log_format", "step"),
+    [
+        ("0.29.0", None, "These versions read each other's data"),
+        ("0.30.1", 8, "These versions read each other's data"),
+        ("0.31.0", 8, "These versions read each other's data"),
+        ("0.31.0", 9, "may be irreversible"),
+        ("0.28.0", 8, "This step is untested"),
+        ("0.32.0", 9, "This step is untested"),
+    ],
 )
-def test_an_upgrade_is_called_irreversible_only_if_the_format_may_change(other: str, warns: bool) -> None:
-    verdict = judge([node("n1", version=__version__), node("n2", version=__version__), node("n3", version=other)])
+def test_mixed_versions_say_whether_the_step_is_tested_and_can_be_undone(version, log_format, step) -> None:
+    verdict = judge([node("n1"), node("n2"), node("n3", version=version, format=log_format)])
     assert verdict.code == "mixed_versions"
-    assert ("irreversible" in verdict.next_step) == warns
+    assert step in verdict.next_step
 
 
-def test_a_new_log_format_begins_a_new_list_of_releases() -> None:
-    assert (FORMAT, SAME_FORMAT_RELEASES[0]) == (8, "0.6")
+def test_no_way_back_is_promised_if_no_member_reports_its_format() -> None:
+    old = CURRENT | {"format": None}
+    assert "untested" in judge([node("n1", old), node("n2", old), node("n3", old, version="0.29.0")]).next_step
+
+
+def test_a_member_that_is_too_old_is_named_ahead_of_the_lost_quorum() -> None:
+    verdict = judge([node("n1", failed_links={"n2": "too_old"}, **LEADERLESS), silent("n2"), silent("n3")])
+    assert (verdict.code, verdict.level, verdict.also[0].level) == ("too_old", "bad", "bad")
+    assert "on n2 is too old" in verdict.text
+    assert verdict.next_step == "Stop all nodes, upgrade them, and start them again."
 
 
 def test_a_displaced_node_is_not_promised_a_rebuild() -> None:
@@ -225,8 +238,6 @@ def test_silence_is_never_healthy() -> None:
     assert codes(node("n1"), node("n2"), silent("n3", healthy=True)) == ["unknown"]
     assert codes(node("n1"), node("n2"), Observed("n3", "Voter", None, responds=None)) == ["unknown"]
     assert codes(node("n1"), node("n2"), node("n3", node_id="n2")) == ["unknown"]
-    assert codes(node("n1", OLD), node("n2", OLD), node("n3", OLD)) == ["unknown"]
-    assert codes(node("n1"), node("n2"), node("n3", OLD)) == ["mixed_versions", "unknown"]
     assert codes() == ["no_cluster"]
 
 

@@ -67,12 +67,10 @@ def test_the_first_node_with_a_token_is_not_told_to_give_it_up(complaint, code):
     assert verdict.next_step.startswith("Give n1, n3 the auth_token")
 
 
-@pytest.mark.parametrize(
-    ("others", "step"), [({"has_auth_token": True}, "Give n2 the auth_token"), ({}, "Give all nodes the same")]
-)
-def test_a_node_is_told_to_take_the_token_of_the_others_only_if_they_have_one(others, step):
+def test_a_node_is_told_to_take_the_token_of_the_others():
+    others = {"has_auth_token": True}
     verdict = judge(cluster(others, {"has_auth_token": True, "other_token_ids": ["n1", "n3"]}, others))
-    assert verdict.next_step.startswith(step)
+    assert verdict.next_step.startswith("Give n2 the auth_token")
 
 
 def test_a_node_without_a_token_does_not_hide_an_older_node_whose_token_differs():

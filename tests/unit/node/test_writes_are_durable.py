@@ -4,13 +4,13 @@ import errno
 
 import pytest
 
-from minicloud.kv.commands import Forget, Put
+from minicloud.kv.commands import Put
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.errors import Suspended, UpgradeNeeded
 from minicloud.raft.messages import AppendEntries, AppendReply
 from minicloud.storage.errors import StorageError
-from minicloud.wire.handshake import HISTORY_FORMAT
 from tests.sim.clients import read_barrier
+from tests.sim.formats import NEW_COMMAND, world_in_upgrade
 from tests.sim.stage import (
     ELECTION_S,
     Traffic,
@@ -109,8 +109,8 @@ def test_a_node_does_not_start_with_an_outdated_vote():
     assert "but the log has term" in machine.refusal
 
 
-def test_a_leader_logs_no_command_that_would_stop_an_older_member():
-    world = world_of(format=HISTORY_FORMAT - 1, founding_format=HISTORY_FORMAT - 1)
-    elect(world)
+def test_a_leader_logs_no_command_that_would_stop_an_older_member(monkeypatch):
+    world = world_in_upgrade(monkeypatch, "n3")
+    elect(world, "n1")
     with pytest.raises(UpgradeNeeded):
-        propose_directly(world, Forget("k"))
+        propose_directly(world, NEW_COMMAND)

@@ -21,6 +21,7 @@ from minicloud.peer.proofs import ACCEPTOR, DIALLER, Keyring, is_proof, prove
 from minicloud.wire.handshake import (
     FIRST_FORMAT,
     FORMAT,
+    OLDEST_PEER_FORMAT,
     PROTOCOL_VERSION,
     Challenge,
     Hello,
@@ -103,8 +104,8 @@ def test_the_proofs_cover_the_introduction(change):
 
 
 def test_both_sides_learn_the_others_format():
-    ours, theirs, _ = shake(dialler(format=3), acceptor(format=2))
-    assert (ours.remote.format, theirs.remote.format) == (2, 3)
+    ours, theirs, _ = shake(dialler(format=FORMAT + 2), acceptor(format=FORMAT + 1))
+    assert (ours.remote.format, theirs.remote.format) == (FORMAT + 1, FORMAT + 2)
 
 
 @pytest.mark.parametrize("is_dialler_old", [True, False])
@@ -129,14 +130,14 @@ def test_both_sides_learn_the_others_store_limit():
     assert (ours.remote.max_store_bytes, theirs.remote.max_store_bytes) == (7000, 5000)
 
 
-def test_a_peer_of_version_0_1_neither_sends_nor_proves_a_format():
-    ours, theirs, _ = shake(dialler(format=FIRST_FORMAT), acceptor())
-    assert (ours.remote.format, theirs.remote.format) == (FORMAT, FIRST_FORMAT)
-    ours, theirs, _ = shake(dialler(), acceptor(format=FIRST_FORMAT))
-    assert (ours.remote.format, theirs.remote.format) == (FIRST_FORMAT, FORMAT)
-    hello, challenge = Hello(1, "c1", "n1", "n2", "i1", "1" * 32), Challenge("c1", "i2", "2" * 32, "")
-    version_0_1 = "fcf7b938c25b849761bf0b2855629d244a777d1dda9604c372eb01aea058f1e4"
-    assert prove(SECRET, DIALLER, hello, challenge) == version_0_1
+@pytest.mark.parametrize("old_format", [FIRST_FORMAT, OLDEST_PEER_FORMAT - 1])
+def test_a_peer_that_is_too_old_is_refused_with_the_way_out_whatever_its_proof(old_format):
+    as_acceptor = acceptor().receive(dialler(format=old_format).hello)
+    as_dialler = dialler().receive(Challenge("c1", "n2-disk", nonce(), "0" * 64, format=old_format))
+    for failed in (as_acceptor, as_dialler):
+        assert (failed.cause, failed.line.code) == (Cause.TOO_OLD, "too_old")
+        assert failed.line.detail == failed.detail
+        assert failed.detail.endswith("stop all nodes, upgrade them, and start them again")
 
 
 def test_without_a_secret_on_both_sides_there_are_no_proofs():
@@ -344,20 +345,3 @@ def test_a_dialler_cannot_send_the_acceptors_other_proofs_back():
     other = acceptor(secret=Keyring(b"a", b"b"))
     challenge = other.receive(dialler().hello).line
     assert other.receive(Proof(challenge.proof, challenge.other_proofs)).cause is Cause.WRONG_SECRET
-
-
-def test_an_acceptor_that_reads_one_proof_gets_the_right_one():
-    one, old = dialler(secret=Keyring(b"new", SECRET)), acceptor()
-    proof = one.receive(replace(old.receive(one.hello).line, other_proofs=None)).line
-    assert isinstance(old.receive(replace(proof, other_proofs=None)), Complete)
-
-
-def test_a_dialler_that_reads_one_proof_is_offered_each_secret_in_turn_and_then_the_one_that_worked():
-    keyring = Keyring(b"newest", b"newer", SECRET)
-
-    def attempt():
-        old, other = dialler(), acceptor(secret=keyring)
-        challenge = other.receive(replace(old.hello, reads_other_proofs=False)).line
-        return type(other.receive(old.receive(replace(challenge, other_proofs=None)).line))
-
-    assert [attempt() for _ in range(4)] == [Failed, Failed, Complete, Complete]

@@ -5,9 +5,7 @@ from urllib.parse import quote
 import pytest
 
 from minicloud.kv.history.reads import versions_of
-from minicloud.wire.handshake import LEASES_FORMAT
-from tests.sim.stage import elect, settle, world_of
-from tests.support.world import RealWorld
+from tests.sim.stage import settle
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
 
 NOTE = "Größe: 100 %\n<b>"
@@ -62,13 +60,3 @@ def test_a_retry_may_have_another_note_and_leaves_no_version(world):
     world.pass_time(1.0)
     assert world.put("a", headers=once | NOTED) == revision
     assert (newest(world).revision, newest(world).by, newest(world).note) == (revision, "(anonymous)", "😀" * 256)
-
-
-def test_a_note_is_dropped_while_a_member_is_old(monkeypatch):
-    monkeypatch.setattr("minicloud.node.members.membership.FORMAT", LEASES_FORMAT)
-    cluster = world_of(format=LEASES_FORMAT, founding_format=LEASES_FORMAT)
-    elect(cluster)
-    world = RealWorld(cluster)
-    world.put("a", headers=NOTED)
-    assert (newest(world).by, newest(world).note, newest(world).time_ms) == (None, "", 0)
-    assert world.node().store.freeze().history is None, "an older version could not read that snapshot"

@@ -40,7 +40,6 @@ from minicloud.web import rights
 from minicloud.web.points_in_time import run_search
 from minicloud.web.problems import Unconfirmed
 from minicloud.web.writing.attributions import attribution_of, lock_attribution_of
-from minicloud.wire.handshake import HISTORY_FORMAT
 
 OWNER = 5
 APP = Token("app", bytes(32), create_revision=10, heir_of=OWNER, prefixes=("app/",), read_prefixes=("shared/",))
@@ -217,12 +216,11 @@ def test_revoking_an_inherited_lease_needs_the_right_to_all_its_keys(lease, expe
     assert missing_right(APP, RevokeLease(lease.id), store_with(lease, ["app/k"])) is ALLOWED
 
 
-def test_a_new_lease_names_its_owner_as_far_as_all_members_understand_that():
+def test_a_new_lease_names_its_owner():
     grant = GrantLease(1000)
     assert rights.authorize(store_with(), request_of(APP), grant) == replace(grant, owner=OWNER)
-    assert rights.new_lease(HISTORY_FORMAT - 1, APP, grant) == grant
-    assert rights.new_lease(HISTORY_FORMAT, APP, grant) == replace(grant, owner_name="app", is_fenced=True)
-    assert rights.new_lease(HISTORY_FORMAT + 1, None, grant) == replace(grant, is_fenced=True)
+    assert rights.new_lease(APP, grant) == replace(grant, owner_name="app", is_fenced=True)
+    assert rights.new_lease(None, grant) == replace(grant, is_fenced=True)
 
 
 def test_a_revoked_token_neither_proposes_nor_reads_again():

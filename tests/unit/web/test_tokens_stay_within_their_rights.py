@@ -34,7 +34,6 @@ from minicloud.kv.store import Store
 from minicloud.web import rights
 from minicloud.web.problems import Unconfirmed
 from minicloud.web.request import KvRequest
-from minicloud.wire.handshake import FORMAT
 from tests.unit.kv.stores import store_of
 
 FOREIGN_LEASE = 1
@@ -147,7 +146,7 @@ def test_a_token_does_not_use_the_id_that_the_next_lease_may_get(store):
 def grant_with_keys(store, token_name, *keys):
     """Grant a lease to a token, attach keys to the lease, and return its id."""
     request = request_of(store, token_name)
-    apply(store, rights.authorize(store, request, rights.new_lease(FORMAT, request.token, GrantLease(1000))))
+    apply(store, rights.authorize(store, request, rights.new_lease(request.token, GrantLease(1000))))
     lease_id = store.revision
     for key in keys:
         apply(store, Put(key, b"", lease=lease_id))

@@ -159,10 +159,9 @@ def test_a_restore_sends_the_whole_file(network: Network, cloudctl: Cloudctl, fi
     [
         ({"revision": 9}, ""),
         ({"revision": 9, "warning": "Not raised."}, "Warning: Not raised."),
-        ({"revision": 4}, "Warning: The revisions are now lower than in the backup"),
     ],
 )
-def test_a_restore_warns_if_old_revisions_may_be_valid_again(
+def test_a_restore_shows_the_warning_of_the_node(
     network: Network, cloudctl: Cloudctl, file: Path, response: dict[str, object], warning: str
 ) -> None:
     network.serve(SERVER, document({"restored": 2, **response}))

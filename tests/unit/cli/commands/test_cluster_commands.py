@@ -133,8 +133,6 @@ NO_HISTORY = "History: none is kept, so changes cannot be undone. To begin: clou
     [
         ({"keeps_history": True, "history_bytes": 0}, []),
         ({"keeps_history": False}, [NO_HISTORY]),
-        ({"history_bytes": 0, "max_history_bytes": None}, [NO_HISTORY]),
-        ({"history_bytes": 0, "max_history_bytes": 1024}, []),
         (
             {"history_bytes": 1024, "max_history_bytes": 2048, "history_cut_seconds_ago": 7260},
             ["History: 1.0 KiB of 2.0 KiB. It was cut short 2h 1m ago, for lack of room."],
@@ -321,18 +319,6 @@ def test_status_fails_if_the_servers_are_in_different_clusters(network: Network,
     assert done.out.decode().splitlines()[2].endswith("in cluster two")
 
 
-def test_status_asks_nodes_of_an_older_version_for_their_cluster(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(
-        SERVER,
-        members(member("node1", SERVER, is_leader=True)),
-        document(STATUS),
-        document({"cluster_id": "one"}),
-        NO_SERVICES,
-    )
-    network.serve(OTHER, document(STATUS | {"node_id": "node2"}), document({"cluster_id": "two"}))
-    assert cloudctl("-s", f"{SERVER},{OTHER}", "status", "--check").status == 5
-
-
 def test_status_shows_a_warning_about_another_cluster_and_stays_healthy(network: Network, cloudctl: Cloudctl) -> None:
     warned = STATUS | {"other_clusters": {"old": "There is another cluster."}}
     network.serve(SERVER, members(member("node1", SERVER, is_leader=True)), document(warned), NO_SERVICES)
@@ -353,11 +339,3 @@ def test_dismiss_reports_an_unknown_cluster_rather_than_a_member_that_is_down(
 ) -> None:
     network.serve(SERVER, LISTED, problem(404, "unknown_cluster"))
     assert cloudctl("dismiss", "typo").status == exits.NOT_FOUND
-
-
-def test_dismiss_says_which_version_it_needs_unless_a_member_has_it(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, LISTED, problem(404, "unknown_path"), LISTED, problem(404, "unknown_path"))
-    done = cloudctl("dismiss", "old")
-    assert (done.status, "needs minicloud 0.3 or later" in done.err) == (1, True)
-    network.serve(OTHER, problem(404, "unknown_cluster"))
-    assert cloudctl("dismiss", "old").status == exits.NOT_FOUND

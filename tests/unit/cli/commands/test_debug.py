@@ -39,9 +39,9 @@ def unpack(content: bytes) -> dict[str, str]:
 
 def test_the_archive_says_what_is_missing_and_why(network: Network, cloudctl: Cloudctl) -> None:
     others = {
-        "old": (
-            node("old", debug=problem(404, "unknown_path")),
-            "settings.json, system.txt, log.txt: this needs minicloud 0.3",
+        "blocked": (
+            node("blocked", debug=problem(404, "unknown_path")),
+            "settings.json, system.txt, log.txt: status 404",
         ),
         "strict": (node("strict", debug=problem(401, "unauthorized")), "the token is missing or wrong"),
         "odd": (node("odd", debug=document({"log": 1})), "the response is malformed"),
@@ -59,7 +59,7 @@ def test_the_archive_says_what_is_missing_and_why(network: Network, cloudctl: Cl
     assert done.status == exits.OK
     assert network.clock.seconds() <= 2
     files = unpack(done.out)
-    assert (files["1-n1/log.txt"], files["2-old/metrics.txt"]) == ("a line\n", "raft_term 1\n")
+    assert (files["1-n1/log.txt"], files["2-blocked/metrics.txt"]) == ("a line\n", "raft_term 1\n")
     assert "planted" not in str(files)
     for name, (_, reason) in others.items():
         (line,) = (line for line in files["summary.txt"].splitlines() if line.startswith(f"Missing from {name} at"))

@@ -120,7 +120,7 @@ def test_forget_names_the_folders_that_it_cannot_clear(cloudctl, network):
     assert "Warning: node3 could not be asked" in done.err
 
 
-def test_forget_does_not_invent_what_an_old_node_has_not_told(cloudctl, network):
+def test_forget_does_not_invent_what_the_node_has_not_counted(cloudctl, network):
     network.serve(SERVER, document({"revision": 9, "changed": True}))
     done = cloudctl("forget", "k")
     assert (done.status, done.out) == (0, b"k: earlier values forgotten, revision 9\n")

@@ -38,22 +38,17 @@ def metrics(world):
     return {" ".join([each.name, *each.labels.values()]): each.value for family in families for each in family.samples}
 
 
-@pytest.mark.parametrize("is_older", [False, True])
 @pytest.mark.parametrize("open_id", ["node1", "node3"])
-def test_an_open_node_is_named_whichever_server_is_asked(network, cloudctl, monkeypatch, open_id, is_older):
-    def describe(status):
-        if is_older:
-            status.auth_reads = None
-
+def test_an_open_node_is_named_whichever_server_is_asked(network, cloudctl, monkeypatch, open_id):
     monkeypatch.setenv("AUTH_TOKEN", ADMIN_TOKEN)
     for node_id, node in StandInCluster().nodes.items():
         address = node.member.http_addr
         settings = WebSettings(address, auth_token=ADMIN_TOKEN, auth_reads=node_id != open_id)
         sender = network.sender(network.clock)
-        network.servers[address] = make_server(node, settings, network.clock, sender=sender, describe_process=describe)
+        network.servers[address] = make_server(node, settings, network.clock, sender=sender)
     named = f"may read all keys on {open_id} without a token"
     assert named in cloudctl("token", "create", "shop", "--prefix", "shop/").err
-    assert (named in cloudctl("status").err) != is_older
+    assert named in cloudctl("status").err
 
 
 def test_only_the_administrator_learns_which_token_expires(network, cloudctl, monkeypatch, tmp_path):
@@ -100,17 +95,13 @@ def test_refused_watches_show_in_the_log_the_status_and_the_metrics(network, clo
 
 
 @pytest.mark.parametrize("order", [("n3", "n4"), ("n4", "n3")])
-@pytest.mark.parametrize("older", [(), ("n3",), ("n3", "n4")], ids=["current", "mixed", "0.16"])
-def test_a_moved_node_that_has_missed_members_is_led_to_its_join_url(network, cloudctl, order, older):
+def test_a_moved_node_that_has_missed_members_is_led_to_its_join_url(network, cloudctl, order):
     servers = {"n3": SERVER, "n4": "127.0.0.1:9004"}
     for node_id, index, others in (("n3", 5, ["n1", "n2"]), ("n4", 9, ["n2", "n3"])):
         status = {"node_id": node_id, "state": "Candidate", "cluster_id": "c", "failed_links": {}}
         status |= {"configuration_index": index, "unlinked_ids": others}
         listed = members(*(member(name, f"{name}:9001", healthy=None) for name in (*others, node_id)))
         first_responses = [listed] if node_id == order[0] else []
-        if node_id in older:
-            del status["configuration_index"]
-            first_responses += [document(status), document({"servers": [], "index": index})]
         network.serve(servers[node_id], *first_responses, always=document(status))
     done = cloudctl("status", "--server", ",".join(map(servers.get, order)))
     assert b"n3\tCandidate" in done.out

@@ -134,9 +134,8 @@ def test_all_that_arrives_while_the_program_runs_is_one_batch(batches) -> None:
 
 
 @pytest.mark.parametrize("keys", [0, 200])
-@pytest.mark.parametrize("is_last", [False, None], ids=["current node", "node of 0.3"])
-def test_the_initial_keys_are_one_batch(batches, keys: int, is_last: bool | None) -> None:
-    listed = b": begins\n\n" + change(3, is_last=is_last, event_id="") * keys
+def test_the_initial_keys_are_one_batch(batches, keys: int) -> None:
+    listed = b": begins\n\n" + change(3, is_last=False, event_id="") * keys
     assert batches([listed, listed + synced(7), change(8)], "--initial") == ["7", "8"]
 
 

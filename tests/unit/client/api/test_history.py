@@ -2,10 +2,10 @@
 
 import pytest
 
-from minicloud.client import Conflict, ErrorResponse, ImportResult, LeftOutKey, NotFound, NotKept
+from minicloud.client import Conflict, ErrorResponse, LeftOutKey, NotFound, NotKept
 from minicloud.web.route_config import WebSettings
 from tests.sim.stage import leader_of
-from tests.support.scripted_servers import Network, document, problem
+from tests.support.scripted_servers import Network, problem
 from tests.support.servers import make_server
 from tests.support.world import new_cluster
 
@@ -93,29 +93,13 @@ def test_what_was_forgotten_is_reported_and_not_kept(network, real):
     )
 
 
-@pytest.mark.parametrize(
-    ("arguments", "parameter"),
-    [
-        ({"revision": 7, "partial": True}, "partial"),
-        ({"prefix": "app/", "by": "script", "since": "1h"}, "by"),
-        ({"revisions": [7, 8]}, "revisions"),
-    ],
-)
-def test_an_older_node_gets_no_wider_undo(network, arguments, parameter):
-    network.serve("a:1", always=problem(400, "bad_parameter", unknown_parameter=parameter))
-    with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.5"):
-        network.result(network.client("a:1").undo(**arguments))
-    (sent,) = network.seen
-    assert parameter in sent.uri
-
-
 def test_an_older_leader_is_named_instead_of_the_follower_that_has_forwarded_to_it(network):
     def forward(request):
         request.setHeader("Minicloud-Forwarded-To", "http://leader:1")
         return problem(400, "bad_parameter", unknown_parameter="partial")(request)
 
     network.serve("a:1", always=forward)
-    with pytest.raises(ErrorResponse, match="but http://leader:1 runs an older version"):
+    with pytest.raises(ErrorResponse, match="than http://leader:1 runs"):
         network.result(network.client("a:1").undo(revision=7, partial=True))
 
 
@@ -132,29 +116,3 @@ def test_an_older_leader_is_named_instead_of_the_follower_that_has_forwarded_to_
 def test_an_undo_that_is_unclear_is_not_sent(network, arguments):
     with pytest.raises(ValueError):
         network.result(network.client("a:1").undo(**arguments))
-
-
-@pytest.mark.parametrize(
-    "refusal",
-    [problem(400, "bad_request", "POST /kv takes no Idempotency-Key"), problem(503, "upgrade_needed", retryable=True)],
-    ids=["older node", "older member"],
-)
-def test_an_import_works_before_the_upgrade_but_names_no_revisions(network, refusal):
-    network.serve("a:1", refusal, document({"written": 2, "revision": 9, "revisions": [9]}))
-    assert network.result(network.client("a:1").import_detailed(LINES)) == ImportResult(2, 9, revisions=())
-
-
-def test_what_an_older_node_does_not_tell_is_unknown(network):
-    network.serve("a:1", document({"changed": True, "revision": 9}))
-    forgotten = network.result(network.client("a:1").forget_detailed("k"))
-    assert (forgotten.revision, forgotten.removed_versions, forgotten.current_keys) == (9, None, None)
-
-
-@pytest.mark.parametrize("parameter", ["since", "revision"])
-def test_a_revision_in_the_future_is_an_error_although_an_older_node_lists_nothing(network, parameter):
-    network.serve("a:1", always=document({"versions": [], "forgotten": [], "revision": 9, "next_cursor": None}))
-    client = network.client("a:1")
-    assert network.result(client.history_page(**{parameter: 9})).versions == ()
-    with pytest.raises(ErrorResponse, match=f"{parameter}: the revision 10 is in the future") as caught:
-        network.result(client.history_page(**{parameter: 10}))
-    assert (caught.value.problem.status, caught.value.problem.code) == (400, "bad_parameter")

@@ -137,25 +137,17 @@ def test_without_a_leader_nothing_is_written(network, cluster) -> None:
 
 
 def test_a_node_that_lacks_a_parameter_is_told_by_a_field_and_not_by_its_words(network, cluster):
-    request = ClientRequest("GET", "/kv/k?later=1", needs="0.9")
-    with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.9") as caught:
+    request = ClientRequest("GET", "/kv/k?later=1")
+    with pytest.raises(ErrorResponse, match="needs a newer version of minicloud") as caught:
         network.result(network.client(cluster.members[0].http_addr)._send(request))
     assert caught.value.problem.document["unknown_parameter"] == "later"
     network.serve("a:1", problem(400, "bad_parameter", "other words", unknown_parameter="later"))
-    with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.9"):
+    with pytest.raises(ErrorResponse, match="needs a newer version of minicloud"):
         network.result(network.client("a:1")._send(request))
 
 
-@pytest.mark.parametrize(
-    "refusal",
-    [
-        problem(400, "bad_parameter", "other words", unknown_parameter="later"),
-        problem(400, "bad_parameter", "unknown parameter 'later'; known here: stale"),
-    ],
-    ids=["in a field", "in words"],
-)
-def test_the_refused_parameter_is_named_and_no_release_is_guessed(network, refusal):
-    network.serve("a:1", refusal)
+def test_the_refused_parameter_is_named(network):
+    network.serve("a:1", problem(400, "bad_parameter", "other words", unknown_parameter="later"))
     with pytest.raises(ErrorResponse) as caught:
         network.result(network.client("a:1")._send(ClientRequest("GET", "/kv/k?later=1")))
     assert str(caught.value) == (

@@ -7,7 +7,6 @@ from minicloud.kv.commands import Acquire, Delete, DeletePrefix, IdempotentReque
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
 from minicloud.node.settings import DISK_SHARE, MemoryBudget
 from minicloud.node.snapshots import clean_ups
-from minicloud.wire.handshake import HISTORY_FORMAT
 from tests.sim.stage import ask, check, elect, isolate, leader_of, settle, world_of
 
 DISK = 400_000
@@ -134,13 +133,12 @@ def test_the_disks_of_a_minority_stop_no_writes():
     assert fill(world, keys=20) is None
 
 
-@pytest.mark.parametrize("link_format", [HISTORY_FORMAT - 1, HISTORY_FORMAT])
-def test_only_a_leader_that_understands_it_is_told_of_a_disk(link_format):
-    world = world_of(disk_bytes=DISK, format=link_format, founding_format=link_format)
+def test_the_leader_is_told_of_a_disk():
+    world = world_of(disk_bytes=DISK)
     world.process("n2").disk.files.capacity = DISK
     leader = elect(world, "n1")
     world.run(1.1)
-    assert (leader.disk_report_of("n2") is not None) == (link_format == HISTORY_FORMAT)
+    assert leader.disk_report_of("n2") is not None
 
 
 @pytest.mark.thorough

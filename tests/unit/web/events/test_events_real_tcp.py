@@ -71,7 +71,7 @@ async def test_a_client_receives_changes_and_the_end(served):
 @pytest_twisted.ensureDeferred
 async def test_a_client_can_request_json(served):
     response = await treq.get(served.url("/events?format=json"), persistent=False)
-    assert list(json.loads(await response.content())) == ["cluster", "rates", "changes", "member_rates", "news"]
+    assert list(json.loads(await response.content())) == ["cluster", "rates", "changes", "member_rates"]
 
 
 @pytest.mark.thorough

@@ -8,8 +8,6 @@ from minicloud.backups.format import MAX_BACKUP_REVISION
 from minicloud.kv.commands import Put
 from minicloud.kv.revisions import REVISION_GAP, REVISIONS_PER_S
 from minicloud.node.housekeeping import expiry
-from minicloud.web.routes.backup import REVISIONS_NOT_RAISED
-from minicloud.wire.handshake import COMMANDS_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, elect, settle, world_of
 from tests.support.world import WALL_CLOCK, RealWorld
 from tests.unit.web.backups import download, lines_of, restore, with_checksum
@@ -108,19 +106,3 @@ def test_the_revisions_survive_snapshots_and_restarts():
     assert {(each.node.store.get("a").revision, each.node.store.revision) for each in cluster.up} == {
         (FIRST, FIRST + 10)
     }
-
-
-def test_it_only_warns_until_every_member_is_upgraded(logged):
-    cluster = world_of(founding_format=COMMANDS_FORMAT)
-    cluster.machines["n3"].format = COMMANDS_FORMAT
-    cluster.restart("n3")
-    elect(cluster, "n1")
-    world = RealWorld(cluster)
-    done = restore(world, backup_of()).json
-    assert done == {"restored": 1, "revision": world.node().store.applied_index, "warning": REVISIONS_NOT_RAISED}
-    assert any(event.get("warning") == REVISIONS_NOT_RAISED for event in logged)
-    assert "warning" not in restore(world, download(world)).json
-    cluster.machines["n3"].format = FORMAT
-    cluster.restart("n3")
-    cluster.until(lambda: world.node().cluster_format == FORMAT, ELECTION_S, "the format rises")
-    assert restore(world, backup_of()).json == {"restored": 1, "revision": FIRST}

@@ -9,7 +9,7 @@ from minicloud.kv.commands import Put, RevokeToken
 from minicloud.node import node as node_module
 from minicloud.raft.messages import AppendEntries
 from minicloud.web.limits import MAX_IMPORTED_KEYS
-from minicloud.wire.handshake import RIGHTS_FORMAT
+from tests.sim.formats import world_in_upgrade
 from tests.sim.stage import Traffic, elect, fall_behind, isolate, rejoin, settle, world_of
 from tests.support.memory_http import dechunk, encode_request
 from tests.support.world import RealWorld, hold_entries
@@ -82,10 +82,8 @@ def test_a_token_gets_the_rights_that_are_asked_for_or_inherited(world, old, ask
         assert {name: document[name] for name in NO_LIMITS} == NO_LIMITS | stored
 
 
-def test_the_rights_of_format_8_wait_for_the_last_member():
-    cluster = world_of(founding_format=RIGHTS_FORMAT - 1)
-    cluster.machines["n3"].format = RIGHTS_FORMAT - 1
-    cluster.restart("n3")
+def test_the_rights_of_format_8_wait_for_the_last_member(monkeypatch):
+    cluster = world_in_upgrade(monkeypatch, "n3")
     elect(cluster, "n1")
     world = RealWorld(cluster, auth_token=TOKEN)
     for rights in (MIXED, {"backup": True}):

@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred
 from twisted.web.client import Agent
 
 from minicloud.client import ClientClosed, Compacted, TwistedClient, Unavailable
-from minicloud.client.mirrors import STALE_AFTER_S
+from minicloud.client.streams.mirror_feed import STALE_AFTER_S
 from minicloud.kv.commands import Delete, Put
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.watch import buffer
