@@ -218,7 +218,7 @@ def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_address
 def test_an_older_cluster_keeps_its_readers_until_it_is_closed(tmp_path: Path) -> None:
     secret = secret_of_the_guide(tmp_path)
     del secret["auth_reads"]
-    (patch,) = re.findall(r'kubectl patch secret minicloud -p "(.+?)"', document.prose("docs/upgrading-older.md"))
+    (patch,) = re.findall(r'kubectl patch secret minicloud -p "(.+?)"', document.prose("docs/changelog.md"))
     with contextlib.closing(Pods(tmp_path)) as pods:
         pods.project(secret)
         pods.start(*PODS)
@@ -242,7 +242,7 @@ def test_the_upgrade_moves_a_variable_into_the_secret_before_the_manifest_is_app
         f"kubectl set env statefulset/minicloud --from=secret/{source['name']} --keys={source['key']} --prefix={prefix}`",
         "Apply that manifest",
     ]
-    places = [document.prose("docs/upgrading-older.md").index(step) for step in steps]
+    places = [document.prose("docs/changelog.md").index(step) for step in steps]
     assert places == sorted(places)
 
 

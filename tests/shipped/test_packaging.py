@@ -16,7 +16,7 @@ from urllib.request import url2pathname
 import pytest
 
 from minicloud import __version__
-from tests.releases.sources import RELEASES
+from tests.releases.sources import LAST_RELEASE, RELEASES
 from tests.support.cluster import Cluster, nodes_in
 from tests.support.doc_links import check_links_to_the_docs
 from tests.support.document import anchors, examples
@@ -205,11 +205,11 @@ def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source
     shutil.copytree(source / "prod/node1", source / "node1")
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
     steps = NEW_MACHINE + WITH_REPOSITORY + blocks["systemd"] + READY + STORE_PASSWORD
-    for commit in (RELEASES["0.9"], "newest"):
+    for commit in (RELEASES[LAST_RELEASE], "newest"):
         steps += f"COMMIT={commit}\n" + blocks["systemd-upgrade"] + READY + SHOW_STATE
     output = run_with_systemd(steps, tmp_path, folders | {"repository": repository})
     states = re.findall(r'State: "version":"(.*)" (.*)', output)
-    assert states == [("0.9.0", "hunter2"), (__version__, "hunter2")]
+    assert states == [(f"{LAST_RELEASE}.0", "hunter2"), (__version__, "hunter2")]
 
 
 SHOP_UNDER_SYSTEMD = """\

@@ -198,8 +198,8 @@ def test_a_later_commit_of_the_same_version_replaces_the_installed_one(
 
 
 @pytest.mark.always
-def test_the_table_has_the_commit_of_each_release() -> None:
-    guide = (TOP / "docs/installing.md").read_text(encoding="utf-8")
+def test_the_changelog_has_the_commit_of_each_release() -> None:
+    guide = (TOP / "docs/changelog.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| ([\d.]+) \| `(\w+)` \|$", guide, re.MULTILINE)
     assert rows == list(reversed(RELEASES.items()))
 

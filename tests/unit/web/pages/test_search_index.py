@@ -74,7 +74,7 @@ def test_the_index_tells_the_manuals_reference_from_its_guides():
         section["url"].partition("#")[0]: section["is_reference"]
         for section in sections_of(shipped_docs().search_index)
     }
-    assert all(is_reference[name] for name in ("python-reference.md", "upgrading-older.md"))
+    assert all(is_reference[name] for name in ("python-reference.md", "changelog.md"))
     assert not any(is_reference[name] for name in ("README.md", "locks.md", "operations.md", "maintenance.md"))
 
 
