@@ -17,7 +17,7 @@ import os
 from collections.abc import Callable
 
 from minicloud.cli.display import output
-from minicloud.cli.options import FENCE_VARIABLE, share_a_server
+from minicloud.cli.options import FENCE_VARIABLE
 from minicloud.client_config.connection import ChosenCluster
 from minicloud.common.text import printable
 
@@ -40,6 +40,8 @@ def fence_variables(fence: str, connection: ChosenCluster, cluster_id: str) -> d
 
 def is_for_another_cluster(fence: str, ours: ChosenCluster, ask_cluster_id: Callable[[], str]) -> bool:
     """Return whether an inherited fence is known to belong to another cluster. If so, warn."""
+    from minicloud.client.servers import share_a_server
+
     try:
         origin = json.loads(os.environ.get(ORIGIN_VARIABLE, ""))
         servers, cluster_id = str(origin["servers"]), origin["cluster_id"]

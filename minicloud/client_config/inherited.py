@@ -79,6 +79,22 @@ class InheritedConnection:
                 return CredentialFile(path, servers)
         return None
 
+    def add_ca_file(self, path: str) -> None:
+        """Record the CA of the servers, for a program that does not get their client folder."""
+        self._fields["ca_file"] = path
+
+    def ca_file(self) -> str | None:
+        """Return the file with the CA of cloudctl's servers, or None."""
+        return str(self._fields.get("ca_file", "")) or None
+
+    def add_withheld_token(self) -> None:
+        """Record that cloudctl has a token, and has not given it to the program."""
+        self._fields["withheld_token"] = True
+
+    def has_withheld_token(self) -> bool:
+        """Return whether cloudctl has kept a token from the program."""
+        return "withheld_token" in self._fields
+
     def add_folder_servers(self, servers: str) -> None:
         """Record that these servers came from the client folder."""
         self._fields["folder_servers"] = checksum(servers)

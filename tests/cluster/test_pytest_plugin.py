@@ -63,7 +63,7 @@ def test_by_name(request, number):
 """
 
 WITH_VARIABLES = """
-import os
+import os, pytest
 from minicloud import Client
 
 def variables():
@@ -71,24 +71,50 @@ def variables():
 
 users_own = variables()
 
-def test_redirected(minicloud_env, minicloud):
-    Client.from_env().put("k", "v")
+def write():
+    with Client.from_env() as kv:
+        kv.put("k", "v")
+
+@pytest.fixture(scope="session")
+def app():
+    write()
+    yield
+    assert variables()[0].startswith("http://127.0.0.1:")
+
+@pytest.fixture
+def own(monkeypatch):
+    monkeypatch.setenv("MINICLOUD_SERVER", "own")
+
+def test_a_fixture_before_ours_that_outlasts_the_test(app, minicloud):
     assert "k" in minicloud
 
-def test_exposed(minicloud_url):
-    assert variables() == users_own
+@pytest.mark.parametrize("fixture", ["minicloud", "minicloud_env"])
+def test_by_name(request, fixture):
+    request.getfixturevalue(fixture)
+    write()
 
-def test_exposed_by_name(request):
-    request.getfixturevalue("minicloud")
-    assert variables() == users_own
+def test_address(minicloud_url):
+    assert variables() == [minicloud_url, None, None]
+
+def test_own_variable(own, minicloud):
+    assert variables() == ["own", None, None]
+
+def test_own_variable_before_minicloud_env(own, minicloud_env):
+    write()
+
+class TestVariableOfAWiderFixture:
+    @pytest.fixture(scope="class", autouse=True)
+    def wide(self):
+        with pytest.MonkeyPatch.context() as patched:
+            patched.setenv("MINICLOUD_SERVER", "wide")
+            yield
+
+    @pytest.mark.parametrize("number", range(2))
+    def test_it_stays(self, minicloud, number):
+        assert variables() == ["wide", None, None]
 
 def test_without_the_node():
     assert variables() == users_own
-
-def test_redirected_by_hand(minicloud_url, monkeypatch):
-    monkeypatch.setenv("MINICLOUD_SERVER", minicloud_url)
-    monkeypatch.delenv("MINICLOUD_CLIENT", raising=False)
-    assert "k" not in Client.from_env(token="")
 """
 
 UNRELATED = """
@@ -106,7 +132,6 @@ def run_tests(folder, source, *arguments, **variables):
     command = [sys.executable, "-m", "pytest", "-p", "no:schemathesis", "-p", "no:twisted", *arguments]
     done = subprocess.run(command, cwd=folder, env=own | variables, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 @pytest.mark.sampled("workers")
@@ -126,15 +151,13 @@ def test_each_test_gets_an_empty_store_on_a_node_that_leaves_nothing_behind(tmp_
 
 
 def test_keys_history_and_rules_are_reset_once_for_each_test_however_it_reaches_the_node(tmp_path):
-    assert "another cluster" not in run_tests(tmp_path, IN_ANY_WAY, MINICLOUD_SERVER="", MINICLOUD_CLIENT="")
+    run_tests(tmp_path, IN_ANY_WAY)
 
 
 def test_other_test_runs_import_no_client_and_no_node(tmp_path):
     run_tests(tmp_path, UNRELATED)
 
 
-@pytest.mark.parametrize(("variable", "workers"), [("MINICLOUD_SERVER", 0), ("MINICLOUD_CLIENT", 1)])
-def test_only_minicloud_env_changes_the_variables_and_the_summary_names_other_tests(tmp_path, variable, workers):
-    users_own = {variable: str(tmp_path / "no cluster"), "AUTH_TOKEN": "not a token"}
-    printed = run_tests(tmp_path, WITH_VARIABLES, f"-n{workers}", "-Werror::UserWarning", **users_own)
-    assert f"{variable} named another cluster during test_mine.py::test_exposed and 1 more." in printed
+@pytest.mark.parametrize("variable", ["MINICLOUD_SERVER", "MINICLOUD_CLIENT"])
+def test_every_fixture_keeps_from_env_off_the_cluster_of_the_terminal(tmp_path, variable):
+    run_tests(tmp_path, WITH_VARIABLES, **{variable: str(tmp_path / "no cluster"), "AUTH_TOKEN": "not a token"})

@@ -31,6 +31,7 @@ FOLDERS = {
     "test": {"servers": "https://test", "token": "test-token", "ca.pem": "test-ca"},
     "plain": {"servers": "plain", "token": "plain-token"},
     "open": {"servers": "http://open"},
+    "app": {"servers": "https://prod\nhttps://prod2", "token": "mc_app", "ca.pem": "prod-ca"},
 }
 
 CLUSTER_IDS = {"127.0.0.1:9001": "local"} | {
@@ -45,6 +46,7 @@ CHANGE = raw(200, b'event: put\nid: 8\ndata: {"key": "k", "value": "v", "revisio
 
 PROD = "prod:443 prod-token prod-ca"
 TEST = "test:443 test-token test-ca"
+MOVED = "prod2:443 prod-token prod-ca"
 LOCAL = "127.0.0.1:9001"
 
 
@@ -57,8 +59,8 @@ class ConnectionCase(NamedTuple):
     """Of cloudctl, and of every program with ``--pass-connection``."""
     job_target: str = ""
     """Of a job without that option, if it differs."""
-    warning: tuple[str, ...] = ()
-    """What the warning about the job names."""
+    refusal: tuple[str, ...] = ()
+    """What the error names, if the job does not start without that option."""
 
 
 CASES = [
@@ -71,7 +73,8 @@ CASES = [
     ConnectionCase("MINICLOUD_SERVER=x AUTH_TOKEN=t", "", "x:80 t"),
     ConnectionCase("MINICLOUD_CLIENT=prod", "", PROD),
     ConnectionCase("MINICLOUD_CLIENT=prod", "--client ./prod/", PROD),
-    ConnectionCase("MINICLOUD_CLIENT=prod AUTH_TOKEN=t", "", "prod:443 t prod-ca"),
+    ConnectionCase("MINICLOUD_CLIENT=open AUTH_TOKEN=t", "", "open:80 t"),
+    ConnectionCase("MINICLOUD_CLIENT=prod AUTH_TOKEN=prod-token", "", PROD),
     ConnectionCase("MINICLOUD_SERVER=HTTP://x:80/,open", "-s x", "x:80"),
     # With a folder that uses HTTPS, that is the default, and the only way for its token.
     ConnectionCase("", "--client prod -s prod2", "prod2:443 prod-token prod-ca"),
@@ -83,22 +86,23 @@ CASES = [
     ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=prod2", "", "prod2:443 prod-token prod-ca"),
     ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x", "", "x:80"),
     ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=prod-token", "", "x:80"),
-    ConnectionCase("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=t", "", "x:80 t"),
     # The environment and the command line disagree.
-    ConnectionCase("MINICLOUD_CLIENT=prod", "--client test", TEST, PROD, ("https://test", "https://prod")),
-    ConnectionCase("MINICLOUD_CLIENT=prod", "--client open", "open:80", PROD, ("http://open", "https://prod")),
-    ConnectionCase("MINICLOUD_CLIENT=prod", "-s http://x", "x:80", PROD, ("http://x", "https://prod")),
-    ConnectionCase(
-        "MINICLOUD_SERVER=x AUTH_TOKEN=t", "--client prod", PROD, "x:80 t", ("https://prod", "MINICLOUD_SERVER")
-    ),
-    ConnectionCase(
-        "MINICLOUD_SERVER=x", "-s open", "open:80", "x:80", ("open (from --server)", "x (from MINICLOUD_SERVER)")
-    ),
-    ConnectionCase("MINICLOUD_SERVER=x", "--token-file own", "x:80 own-token", "x:80", ("--token-file", "no token")),
-    ConnectionCase(
-        "AUTH_TOKEN=t", "--token-file own", f"{LOCAL} own-token", f"{LOCAL} t", ("--token-file", "AUTH_TOKEN")
-    ),
-    ConnectionCase("AUTH_TOKEN=t", "--client open", "open:80 t", f"{LOCAL} t", ("http://open", LOCAL)),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "--client test", TEST, refusal=("https://test", "https://prod")),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "--client open", "open:80", refusal=("http://open", "https://prod")),
+    ConnectionCase("MINICLOUD_CLIENT=prod", "-s http://x", "x:80", refusal=("http://x", "https://prod")),
+    ConnectionCase("MINICLOUD_SERVER=x AUTH_TOKEN=t", "--client prod", PROD, refusal=("prod", "MINICLOUD_SERVER")),
+    ConnectionCase("MINICLOUD_SERVER=x", "-s open", "open:80", refusal=("open (from --server)", "x (from MINICLOUD_S")),
+    ConnectionCase("MINICLOUD_CLIENT=missing", "--client prod", PROD, refusal=("not usable", "missing")),
+    # They name the same cluster, or the environment names none.
+    ConnectionCase("MINICLOUD_SERVER=x", "--token-file own", "x:80 own-token", "x:80"),
+    ConnectionCase("MINICLOUD_CLIENT=app", "--client prod", PROD, "prod:443 mc_app prod-ca"),
+    ConnectionCase("MINICLOUD_CLIENT=app", "--client prod -s prod2", MOVED, "prod:443 mc_app prod-ca"),
+    ConnectionCase("MINICLOUD_SERVER=https://prod", "--client app -s prod2", "prod2:443 mc_app prod-ca", "prod:443"),
+    ConnectionCase(f"MINICLOUD_SERVER={LOCAL}", f"-s x,{LOCAL.replace('127.0.0.1', 'localhost')}", "x:80", LOCAL),
+    ConnectionCase("AUTH_TOKEN=t", "--token-file own", f"{LOCAL} own-token", f"{LOCAL} t"),
+    ConnectionCase("AUTH_TOKEN=t", "--client open", "open:80 t"),
+    ConnectionCase("AUTH_TOKEN=t", "-s x", "x:80 t"),
+    ConnectionCase("AUTH_TOKEN=mc_own", "--client prod", PROD, "prod:443 mc_own prod-ca"),
 ]
 
 
@@ -197,11 +201,34 @@ def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surr
             assert shell.target_of_cloudctl() == shell.target_of_python() == case.target
             assert os.environ.get("AUTH_TOKEN", "") in case.target, "curl must not get a token that we hold back"
 
-    messages = shell.enter("lock", case.options)
-    assert shell.target_of_cloudctl() == shell.target_of_python() == (case.job_target or case.target)
-    assert all(name in messages for name in case.warning)
-    assert ("--pass-connection" in messages) == bool(case.warning)
-    assert not any(token in messages for token in ("own-token", "prod-token", "test-token"))
+    if not case.refusal:
+        assert shell.enter("lock", case.options) == ""
+        assert shell.target_of_cloudctl() == shell.target_of_python() == (case.job_target or case.target)
+        return
+    shell.network.seen.clear()
+    for command in ("lock", "watch", "run"):
+        refused = shell.cloudctl(command, "k/", *case.options.split(), "--", sys.executable)
+        assert (refused.status, shell.network.seen) == (2, [])
+        assert all(name in refused.err for name in (*case.refusal, "--pass-connection"))
+        assert not any(token in refused.err for token in ("own-token", "prod-token", "test-token"))
+
+
+@pytest.mark.parametrize(("folder", "token"), [("app", "prod-token"), ("prod", "mc_app")])
+def test_two_differing_tokens_are_refused_unless_an_option_chooses(
+    shell: Surroundings, folder: str, token: str
+) -> None:
+    shell.export(f"MINICLOUD_CLIENT={folder} AUTH_TOKEN={token}")
+    for options in ((), ("-s", "prod2")):
+        refused = shell.cloudctl("put", "k", "v", *options)
+        assert (refused.status, "different tokens" in refused.err, token in refused.err) == (2, True, False)
+    with pytest.raises(ValueError, match="AUTH_TOKEN and the folder of MINICLOUD_CLIENT"):
+        shell.target_of_python()
+    assert shell.network.seen == []
+
+    assert shell.target_of_cloudctl("--client test") == TEST
+    assert shell.target_of_cloudctl("--token-file own") == shell.target_of_python(token="own-token")
+    shell.enter("lock", "--token-file own --pass-connection")
+    assert shell.target_of_python() == "prod:443 own-token prod-ca"
 
 
 @pytest.mark.thorough(but_first=3)
@@ -214,7 +241,8 @@ def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surr
         ("--client plain", "", "--client open", "open:80"),
         ("-s x --token-file own", "MINICLOUD_CLIENT=test", "", TEST),
         # What the job itself sets keeps its rank.
-        ("--client prod", "MINICLOUD_CLIENT=test AUTH_TOKEN=t", "", "test:443 t test-ca"),
+        ("--client prod", "MINICLOUD_CLIENT=open AUTH_TOKEN=t", "", "open:80 t"),
+        ("--client prod", "AUTH_TOKEN=t", "", "prod:443 t prod-ca"),
         ("--client prod", "MINICLOUD_CLIENT=test MINICLOUD_SERVER=x", "", "x:443 test-token test-ca"),
         # Another name of the same folder is no other folder.
         ("--client prod -s prod2 --token-file own", "MINICLOUD_CLIENT=./prod", "", "prod2:443 own-token prod-ca"),
@@ -269,31 +297,70 @@ def test_a_line_of_the_shell_that_names_another_folder_does_not_get_the_shells_t
     assert seen == [("prod:443", "Bearer prod-token"), ("open:80", None), ("x:80", None)]
 
 
+@pytest.mark.parametrize("inner", ["-s x", "-s x --token-file own", "--client test"])
+@pytest.mark.parametrize("outer", ["lock", "watch"])
+def test_what_an_outer_cloudctl_has_set_is_not_the_jobs_own(shell: Surroundings, outer: str, inner: str) -> None:
+    shell.enter(outer, "-s open")
+    target = shell.target_of_cloudctl(inner)
+    shell.enter("lock", inner)
+    assert shell.target_of_cloudctl() == target
+
+
 @pytest.mark.parametrize(
-    ("variables", "named"),
+    ("variables", "options", "target"),
     [
-        ("", ""),
-        ("AUTH_TOKEN=own-token", ""),
-        ("MINICLOUD_SERVER=x", ""),
-        ("MINICLOUD_SERVER=open", "open (from MINICLOUD_SERVER)"),
-        ("AUTH_TOKEN=t", "the token from AUTH_TOKEN"),
+        ("", "-s x --token-file own", "x:80"),
+        ("", "--client app", "prod:443 prod-ca"),
+        ("AUTH_TOKEN=prod-token", "", LOCAL),
+        ("AUTH_TOKEN=[prod-token,older]", "-s x", "x:80"),
+        ("AUTH_TOKEN=prod-token MINICLOUD_AUTH_TOKEN=prod-token MINICLOUD_SERVER=x", "", "x:80"),
+        ("AUTH_TOKEN=prod-token", "--client app", "prod:443 prod-ca"),
+        ("MINICLOUD_CLIENT=prod", "", "prod:443 prod-ca"),
+        ("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=prod2", "--client app", "prod2:443 prod-ca"),
+        # An application's token stays.
+        ("AUTH_TOKEN=mc_own MINICLOUD_SERVER=x", "", "x:80 mc_own"),
+        ("AUTH_TOKEN=mc_own", "--client prod", "prod:443 mc_own prod-ca"),
+        ("MINICLOUD_CLIENT=app", "", "prod:443 mc_app prod-ca"),
+        ("MINICLOUD_CLIENT=app AUTH_TOKEN=prod-token", "--client prod", "prod:443 mc_app prod-ca"),
     ],
 )
-def test_watch_passes_nothing_on_unasked_and_warns_if_the_environment_names_something_else(
-    shell: Surroundings, variables: str, named: str
+def test_the_program_of_a_watch_gets_its_cluster_but_not_the_administrators_token(
+    shell: Surroundings, variables: str, options: str, target: str
 ) -> None:
     shell.export(variables)
-    before = dict(os.environ)
-    messages = shell.enter("watch", "-s x --token-file own")
-    added = os.environ.keys() - before.keys()
-    assert added == {"CLOUDCTL_EVENT", "CLOUDCTL_KEY", "CLOUDCTL_REVISION", "CLOUDCTL_OUTER_SERVER"}
-    assert named in messages
-    assert bool(messages) == bool(named)
+    assert shell.enter("watch", options) == ""
+    assert not any("prod-token" in value for name, value in os.environ.items() if name != "PYTEST_CURRENT_TEST")
+    assert shell.target_of_cloudctl() == shell.target_of_python() == target
 
 
-def test_a_folder_that_only_the_job_would_read_does_not_stop_the_lock(shell: Surroundings) -> None:
-    shell.export("MINICLOUD_CLIENT=missing")
-    assert "environment is not usable" in shell.enter("lock", "--client prod")
+def test_a_watch_inside_a_job_withholds_the_token_of_the_lock(shell: Surroundings) -> None:
+    shell.enter("lock", "--client prod")
+    shell.enter("watch", "")
+    assert shell.target_of_cloudctl() == "prod:443 prod-ca"
+    assert shell.target_of_cloudctl("--client test") == TEST
+
+
+@pytest.mark.parametrize(
+    ("variables", "commands", "is_named"),
+    [
+        ("AUTH_TOKEN=t", ["watch"], True),
+        ("AUTH_TOKEN=t", ["watch", "lock", "watch"], True),
+        ("AUTH_TOKEN=t", ["lock"], False),
+        ("AUTH_TOKEN=mc_own", ["watch"], False),
+        ("", ["watch"], False),
+    ],
+)
+def test_a_401_names_the_option_if_a_token_was_withheld(
+    shell: Surroundings, variables: str, commands: list[str], is_named: bool
+) -> None:
+    shell.export(variables)
+    for command in commands:
+        shell.enter(command, "-s x")
+    shell.network.serve("x:80", always=problem(401, "unauthorized"))
+    assert ("--pass-connection" in shell.cloudctl("put", "k", "v").err) == is_named
+    with pytest.raises(Unauthorized) as refusal:
+        shell.target_of_python()
+    assert ("--pass-connection" in str(refusal.value)) == is_named
 
 
 @pytest.mark.parametrize(
@@ -423,8 +490,6 @@ def test_each_run_of_a_watch_gets_the_last_valid_token(shell: Surroundings, opti
 
 # Moved servers
 
-MOVED = "prod2:443 prod-token prod-ca"
-
 
 def move_prod(shell: Surroundings) -> None:
     Path("prod/servers").write_text("https://prod2")
@@ -482,30 +547,3 @@ def test_the_shell_keeps_the_servers_that_a_line_has_found(shell: Surroundings, 
     assert shell.cloudctl("--client", "prod", "shell").status == 0
     assert shell.network.dialled == ["prod2:443"]
     assert os.environ["MINICLOUD_SERVER"] == "https://prod2:443"
-
-
-# The default server
-
-
-@pytest.mark.parametrize(
-    ("of_watch", "exported", "is_warned"),
-    [
-        ("--client prod", "", True),
-        ("-s x", "", True),
-        ("", "", False),
-        (f"-s x,{LOCAL}", "", False),
-        ("-s x,localhost:9001", "", False),
-        ("--client prod --pass-connection", "", False),
-        ("--client prod", "MINICLOUD_CLIENT=test", False),
-        ("--client prod", f"MINICLOUD_SERVER={LOCAL}", False),
-    ],
-)
-def test_only_a_program_that_falls_back_to_the_default_warns(
-    shell: Surroundings, caplog: pytest.LogCaptureFixture, of_watch: str, exported: str, is_warned: bool
-) -> None:
-    assert shell.enter("watch", of_watch) == ""
-    shell.export(exported)
-    done = shell.cloudctl("put", "k", "v")
-    assert (done.status, done.err.count("--pass-connection")) == (0, is_warned)
-    shell.target_of_python()
-    assert caplog.text.count("--pass-connection") == is_warned

@@ -113,9 +113,10 @@ def test_the_program_gets_the_token_only_with_pass_connection(
     assert cloudctl(*ours, *PROGRAM).err == ""
     assert not any("our-token" in value for value in started[0].values())
     monkeypatch.setenv("MINICLOUD_SERVER", "other:9001")
-    assert "--pass-connection" in cloudctl(*ours, *PROGRAM).err
+    refused = cloudctl(*ours, *PROGRAM)
+    assert (refused.status, "--pass-connection" in refused.err) == (2, True)
     assert cloudctl(*ours, "--pass-connection", *PROGRAM).err == ""
-    assert (started[2]["AUTH_TOKEN"], SERVER in started[2]["MINICLOUD_SERVER"]) == ("our-token", True)
+    assert (started[1]["AUTH_TOKEN"], SERVER in started[1]["MINICLOUD_SERVER"]) == ("our-token", True)
 
 
 # The cache
