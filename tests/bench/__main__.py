@@ -16,6 +16,7 @@ from pathlib import Path
 from minicloud import __version__
 from tests.bench import (
     applying,
+    callers,
     clients,
     distance,
     failover,
@@ -48,6 +49,7 @@ PARTS = {
     "idempotency": retries.measure_idempotency,
     "sustained": retries.measure_sustained,
     "clients": clients.measure_clients,
+    "callers": callers.measure_callers,
     "locks": locks.measure_locks,
     "run": settings.measure_run,
     "typed-settings": typed_settings.measure_typed_settings,
@@ -98,7 +100,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument(
         "--peers",
         action="store_true",
-        help="also measure the etcd and the Consul on PATH, in production, large-values, requests, clients, distance and consul-routes",
+        help="also measure the etcd and the Consul on PATH, in the parts that compare with them",
     )
     parser.add_argument("--checkout", type=checkout, metavar="FOLDER", help="also measure the nodes of that checkout")
     for name, kind, default, meaning in (
