@@ -9,6 +9,11 @@ Whichever of the two reaches the store first uses the key up, and the store reje
 leader cannot do this by itself: it cannot tell that a request is a retry, so every refusal would
 cost a revision.
 
+Proxies written in Go, such as Caddy and Traefik, repeat a write by themselves if it has an
+Idempotency-Key and no body. The client then does not know that there was an earlier attempt. So
+the writes that are often refused, such as a move, always have a body. Any other refusal of a write
+without a body is always made final.
+
 A lock has no Idempotency-Key, and withdraws its ticket instead; see ``minicloud.client.locks``.
 """
 
@@ -16,7 +21,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from minicloud.client.errors import ProblemDetails
+from minicloud.client.errors import FailedAttempt, ProblemDetails
 from minicloud.client.requests import JSON_HEADERS, ClientRequest, write_request
 
 
@@ -35,6 +40,13 @@ def can_make_final(request: ClientRequest) -> bool:
     That transaction blocks only one step of a request.
     """
     return not (request.overwrites or request.has_steps)
+
+
+def unseen_attempt(request: ClientRequest, server: str) -> FailedAttempt | None:
+    """Return the earlier attempt that a proxy may have made, if we can and must block it."""
+    if request.body or not can_make_final(request):
+        return None
+    return FailedAttempt(server, "a proxy may have sent this request twice", uncertain=True)
 
 
 def finalizing_request(refused: ClientRequest) -> ClientRequest:

@@ -91,7 +91,6 @@ def test_an_attempt_that_arrives_before_the_empty_transaction_gives_the_call_its
 @pytest.mark.parametrize(
     ("call", "response", "refusal"),
     [
-        (lambda kv: kv.create_lease(10), problem(409, "too_many"), Conflict),
         (lambda kv: kv.apply("app/", {"a": 1}), problem(409, "too_many"), Conflict),
         (lambda kv: kv.undo("a"), CONFLICT, Conflict),
         (lambda kv: kv.undo("a"), problem(410, "not_kept"), NotKept),
@@ -106,6 +105,34 @@ def test_an_empty_transaction_follows_only_an_unanswered_attempt(network, kv, ca
         assert len(network.seen) == requests_so_far
     assert network.requests()[-1] == f"POST {A}/txn"
     assert len({seen.headers["idempotency-key"] for seen in network.seen[2:]}) == 1
+
+
+@pytest.mark.parametrize(
+    "call", [lambda kv: kv.copy("a", "b"), lambda kv: kv.move("a", "b"), lambda kv: kv.undo(prefix="app/")]
+)
+def test_a_write_that_is_often_refused_has_a_body_so_that_no_proxy_repeats_it(network, kv, call):
+    network.serve(A, CONFLICT)
+    with pytest.raises(Conflict):
+        network.result(call(kv))
+    assert [seen.body for seen in network.seen] == [b"{}"]
+
+
+@pytest.mark.parametrize(
+    ("call", "response", "refusal"),
+    [
+        (lambda kv: kv.create_lease(10), problem(409, "too_many"), Conflict),
+        (lambda kv: kv.put("a", ""), problem(507, "store_full"), StoreFull),
+        (lambda kv: kv.add("a"), problem(507, "store_full"), StoreFull),
+    ],
+)
+def test_the_refusal_of_a_write_without_a_body_is_always_made_final(network, kv, call, response, refusal):
+    network.serve(A, response, SEALED, response, always=NO_LEADER)
+    with pytest.raises(refusal):
+        network.result(call(kv))
+    assert network.requests()[1:] == [f"POST {A}/txn"]
+    assert len({seen.headers["idempotency-key"] for seen in network.seen}) == 1
+    with pytest.raises(OutcomeUnknown, match="a proxy may have sent this request twice"):
+        network.result(call(kv), within_s=5.1)
 
 
 @pytest.mark.parametrize(
