@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from attrs import evolve
 
 from minicloud.health import access, conflicts, maintenance, quorum, replicas, slowness, stability
+from minicloud.health.access import open_members
 from minicloud.health.conflicts import different_clusters, rival_leaders
 from minicloud.health.findings import CHANGE_CA_STEP, GUIDES, NO_RESPONSE, RENEW_STEP, Verdict, urgency_of
 from minicloud.health.liveness import ClusterHealth
@@ -37,6 +38,7 @@ __all__ = [
     "judge_one_node",
     "judge_without_status",
     "last_change",
+    "open_members",
     "restart_risks",
     "rival_leaders",
 ]

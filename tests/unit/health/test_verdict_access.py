@@ -22,7 +22,7 @@ def cluster(*statuses):
         (({"expiring_tokens": 2}, {}, {}), "token_expires", "2 tokens of applications expire"),
     ],
 )
-def test_a_warning_changes_neither_the_code_nor_the_check_nor_the_troubles(statuses, code, text):
+def test_a_warning_changes_neither_the_code_nor_the_risks_nor_the_troubles(statuses, code, text):
     nodes = cluster(*statuses)
     verdict = judge(nodes)
     assert (verdict.code, verdict.level, verdict.title) == ("healthy", "ok", "Healthy, with warnings")

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.metrics.gauges import NodeGauges, TroubleGauges
@@ -109,3 +110,25 @@ def test_a_moved_node_that_has_missed_members_is_led_to_its_join_url(network, cl
     assert "add n4 to the join_url of n3" in done.err
     assert "recover" not in done.err
     assert done.err.endswith("#when-a-node-has-missed-new-members\n")
+
+
+@pytest.mark.parametrize(
+    ("field", "text"), [("has_auth_token", "may write on"), ("auth_reads", "may read all keys on")]
+)
+def test_the_check_fails_while_only_some_members_are_open(network, cloudctl, monkeypatch, field, text):
+    world = reachable_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+
+    def open_up(node_id):
+        site = world.servers[node_id].application
+        describe = site.raft_status
+        monkeypatch.setattr(site, "raft_status", lambda: replace(describe(), **{field: False}))
+
+    first, *others = world.servers
+    assert cloudctl("status", "--check").status == 0
+    open_up(first)
+    checked = cloudctl("status", "--check")
+    assert checked.status == 5
+    assert f"The check has failed: Anybody {text} {first}" in checked.err
+    for node_id in others:
+        open_up(node_id)
+    assert cloudctl("status", "--check").status == 0
