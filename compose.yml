@@ -21,6 +21,8 @@ x-node: &node
     MINICLOUD_CLUSTER_SECRET: ${MINICLOUD_CLUSTER_SECRET:-a secret for the demo that everybody knows}
     # A token for writes and administration, if your environment has one. Without it, whoever reaches the port may write.
     AUTH_TOKEN:
+    # A node that had a token does not start without one, unless this is true.
+    MINICLOUD_ALLOW_TOKEN_REMOVAL:
     # With true, reads need a token, too. Only the variables that are listed here reach the nodes.
     MINICLOUD_AUTH_READS:
     # A cluster is created only when three empty nodes have met. So a node that has lost its volume never creates a second one.

@@ -3,6 +3,7 @@
 import re
 import shutil
 import ssl
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -15,6 +16,7 @@ from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.plain_http import NoResponse, NotSent
 from tests.support.ports import free_range
 from tests.support.processes import CLOUDCTL, NODE, run
+from tests.support.synced_folders import local_data_variables, synced_folder
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="some mistakes need links and file modes")
 
@@ -194,16 +196,18 @@ def test_the_check_foretells_the_start(stopped_cluster: tuple[Path, int], tmp_pa
         assert check.stderr.endswith("is valid\n" if mistake in PASSES else "is valid, with 1 warning\n")
 
 
-def test_a_node_in_onedrive_warns_and_keeps_its_keys_when_it_is_moved_out(tmp_path: Path) -> None:
-    synced, safe = tmp_path / "OneDrive/data", tmp_path / "safe"
-    with nodes_in(tmp_path) as cluster:
-        node = cluster.add("node1", bootstrap_expect=1, data_dir=str(synced))
-        checked = run(tmp_path, NODE, "--config", node.config, "--check")
-        assert (checked.returncode, "is in OneDrive" in checked.stderr) == (0, True)
-        node.start().wait_ready().put("color", b"blue")
+def test_a_store_in_onedrive_is_refused_and_keeps_its_keys_when_it_is_moved_out(tmp_path: Path) -> None:
+    clone = synced_folder(tmp_path)
+    variables = local_data_variables(tmp_path)
+    with nodes_in(clone) as cluster:
+        node = cluster.add("node1", bootstrap_expect=1)
+        node.start(MINICLOUD_DATA_DIR=str(tmp_path / "data/node1")).wait_ready().put("color", b"blue")
         assert node.end() == 0
-        assert "move the whole folder" in node.log
+        (tmp_path / "data").rename(clone / "data")
+        for options in (("--check",), ()):
+            refused = run(clone, NODE, "--config", node.config, *options, **variables)
+            assert (refused.returncode, "is in OneDrive" in refused.stderr) == (1, True)
+        assert run(clone, CLOUDCTL, "recover", "--config", node.config).returncode == 0
 
-        synced.rename(safe)
-        assert node.start(MINICLOUD_DATA_DIR=str(safe)).wait_ready().get("color") == b"blue"
-        assert node.log.count("is in OneDrive") == 1
+        subprocess.run(["sh", "-c", refused.stderr.partition("with this command: ")[2]], check=True)
+        assert node.start(**variables).wait_ready().get("color") == b"blue"

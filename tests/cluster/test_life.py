@@ -30,7 +30,7 @@ def test_a_node_starts_serves_and_exits_with_0(tmp_path: Path, command: tuple[st
 
 
 @pytest.mark.takes_turns
-@pytest.mark.parametrize("config", [None, "configs/node1.yaml"], ids=["no config", "missing config"])
+@pytest.mark.parametrize("config", [None, "n.yaml"], ids=["no config", "config"])
 def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config: str | None) -> None:
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n")
@@ -38,6 +38,7 @@ def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config:
             "MINICLOUD_NODE_ID": "n",
             "MINICLOUD_LISTEN_ADDR": f"127.0.0.1:{node.http_port}",
             "MINICLOUD_RAFT_ADDR": f"127.0.0.1:{node.raft_port}",
+            "MINICLOUD_DATA_DIR": "" if config else str(nodes.data("n")),
             "MINICLOUD_BOOTSTRAP": "true",
             "MINICLOUD_JOIN_URL": "[]",
         }
@@ -45,14 +46,8 @@ def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config:
         node.process = begin([*NODE, *(["--config", config] if config else [])], tmp_path, log, log, **settings)
         node.wait_ready().put("a", b"b")
     lines = [line.split(": ", 1)[1] for line in node.log.splitlines()]
-    if config:
-        assert " WARN " in node.log.splitlines()[0]
-        assert lines.pop(0) == (
-            f"{Path(config)} does not exist in the working folder, so this node uses the shipped example {TOP / config}. "
-            "It has no token: everybody who can connect may write"
-        )
     assert lines[:3] == [
-        f"config file: {TOP / config if config else 'none, only environment variables'}",
+        f"config file: {tmp_path / config if config else 'none, only environment variables'}",
         f"data folder: {tmp_path / 'data' / 'n'}",
         f"dashboard: http://127.0.0.1:{node.http_port}/dashboard",
     ]

@@ -254,13 +254,14 @@ def test_the_unit_of_an_application_comes_back_while_a_typo_is_stored(source: Pa
 
 
 def check_node(nodes: Cluster, installation: Installation) -> int:
-    """Start a node with a config from the installation, check its dashboard and its docs, and stop it. Return its port."""
+    """Start a node of the installation, check its dashboard and its docs, and stop it. Return its port."""
     node = nodes.add("unused")
-    node.config = "configs/node1.yaml"
+    node.config = str(TOP / "configs/node1.yaml")
     command = (str(installation.python), "-c", RUN_TWISTD, "-n", "minicloud")
     addresses = {
         "MINICLOUD_LISTEN_ADDR": f"127.0.0.1:{node.http_port}",
         "MINICLOUD_RAFT_ADDR": f"127.0.0.1:{node.raft_port}",
+        "MINICLOUD_DATA_DIR": str(nodes.data("node1")),
         "MINICLOUD_JOIN_URL": "[]",  # other nodes of this machine may run on the shipped ports
     }
     node.start(*command, PYTHONPATH="", **addresses).wait_ready()

@@ -201,9 +201,11 @@ def _discard(folder: Path) -> None:
             # Directly inside _NEW and _CHANGED, "data" is not a data folder. It holds the staged
             # files of a node that happens to be called "data".
             is_data = each.name == "data" and folder.name not in (_NEW, _CHANGED)
+            if is_data and not each.is_symlink():  # In OneDrive, it is a file that names the folder.
+                continue
             if each.is_symlink() or not each.is_dir():
                 when_released(each.unlink)
-            elif not is_data:
+            else:
                 _discard(each)
         folder.rmdir()
 

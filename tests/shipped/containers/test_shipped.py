@@ -96,6 +96,7 @@ def test_the_image_has_its_own_user_who_owns_the_data() -> None:
 
 def test_the_image_keeps_the_data_of_every_node_in_a_volume() -> None:
     assert arguments("VOLUME") == arguments("WORKDIR") == DATA
+    assert f" STATE_DIRECTORY={DATA}" in arguments("ENV"), "a config with a relative data_dir would be refused"
     assert {settings(node).data_dir.as_posix() for node in PORTS} == {DATA}
 
 
@@ -234,10 +235,12 @@ def test_a_node_reads_secret_and_token_from_the_environment(service: dict[str, A
     assert set(variables) == {
         SECRET,
         "AUTH_TOKEN",
+        "MINICLOUD_ALLOW_TOKEN_REMOVAL",
         "MINICLOUD_AUTH_READS",
         "MINICLOUD_BOOTSTRAP_EXPECT",
         "MINICLOUD_RAFT_LISTEN_ADDR",
     }
     assert variables[SECRET].startswith(f"${{{SECRET}:-"), "there must be a default"
     assert variables["AUTH_TOKEN"] is None, "there must be no default"
+    assert variables["MINICLOUD_ALLOW_TOKEN_REMOVAL"] is None, "only the user may allow it"
     assert variables["MINICLOUD_AUTH_READS"] is None, "a default would override auth_reads in a config"

@@ -135,6 +135,7 @@ class Session:
         if self._needs_restart:
             self._stop_or_start("stop=all")
             self._needs_restart = False
+            self._start([f"MINICLOUD_ALLOW_TOKEN_REMOVAL=true {command}" for command in _commands(SHIPPED)])
         self._start(_commands([node for node in SHIPPED if not self._responds(f"configs/{node}.yaml")]))
         # After a slow start, a node refuses a transfer for two seconds, and asks for it again.
         self._terminal.paste(
@@ -221,7 +222,8 @@ class Session:
     def _start_endless_command(self, example: Example) -> str:
         self._unread = ""
         # set -m gives it a process group, so that all its processes can be stopped together.
-        job = f"(set -m; ({self._script(example)}\n) < /dev/null & echo $! > endless.pid)"
+        # A data_dir that begins with ~ must stay in the test's folder.
+        job = f"(set -m; export HOME=$PWD; ({self._script(example)}\n) < /dev/null & echo $! > endless.pid)"
         return self._wait_for(example, self._terminal.paste(job))
 
     def _wait_for(self, example: Example, printed: str) -> str:

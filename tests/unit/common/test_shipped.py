@@ -32,23 +32,6 @@ def test_every_file_is_shipped(folder: str) -> None:
     assert existing <= shipped_files
 
 
-def test_a_config_in_the_working_folder_is_preferred(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    path = Path("configs/node1.yaml")
-    assert shipped.find_config(path) == TOP / "configs" / "node1.yaml"
-    (tmp_path / "configs").mkdir()
-    path.write_text("")
-    assert shipped.find_config(path) == path
-
-
-@pytest.mark.parametrize(
-    "name", ["configs/nowhere.yaml", "nowhere.yaml", "configs/../setup.cfg", "/configs/node1.yaml", "configs"]
-)
-def test_a_missing_path_is_returned_unchanged(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    assert shipped.find_config(Path(name)) == Path(name)
-
-
 def test_an_installation_without_the_dashboard_raises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     package = tmp_path / "lib" / "minicloud"
     monkeypatch.setattr(shipped, "_PACKAGE_FOLDER", package)
@@ -57,7 +40,6 @@ def test_an_installation_without_the_dashboard_raises(tmp_path: Path, monkeypatc
     monkeypatch.chdir(tmp_path)
     with pytest.raises(FileNotFoundError, match="static of minicloud is missing"):
         shipped.static_folder()
-    assert shipped.find_config(Path("configs/node1.yaml")) == Path("configs/node1.yaml")
     assert shipped.installed_guide("docs/http.md#keys") == "docs/http.md#keys"
     folder = tmp_path / "prefix" / "share" / "minicloud" / "static"
     folder.mkdir(parents=True)

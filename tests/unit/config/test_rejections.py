@@ -30,7 +30,6 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("max_value_bytes: 8388609\n", "max_value_bytes: expected a whole number from 1 to 8388608, got 8388609"),
         ("auth_token: [[a]]\n", "auth_token: expected 1 to 8 tokens, each of at most 4096 printable"),
         ("data_dir: false\n", "data_dir: expected a path, got false"),
-        ("data_dir: node.yaml\n", "data_dir: expected a folder, but node.yaml is a file"),
         ('data_dir: "a\\0b"\n', "data_dir: expected a path, got 'a\\x00b'"),
         ("log_format: xml\n", "log_format: expected text or json, got 'xml'"),
         ("follower_writes: [forward]\n", "follower_writes: expected redirect or forward, got a list"),

@@ -97,9 +97,19 @@ def test_a_lone_node_with_a_certificate_for_another_host_gets_only_a_warning(mon
     assert "does not name 127.0.0.7" in messages
 
 
-def test_a_shipped_example_does_not_pass_for_the_config_of_the_user() -> None:
-    _, messages = check(config="configs/node1.yaml")
-    assert "uses the shipped example" in messages
+def test_a_missing_config_is_not_replaced_by_the_shipped_one(tmp_path: Path) -> None:
+    status, messages = check(config="configs/node1.yaml")
+    assert status == 1
+    assert f"{tmp_path / 'configs/node1.yaml'}: no such file" in messages
+
+
+def test_a_relative_data_folder_is_checked_where_the_node_would_run(tmp_path: Path) -> None:
+    Path("plain.yaml").write_text("node_id: node1\nlisten_addr: 127.0.0.1:9001\n")
+    Path("elsewhere").mkdir()
+    assert check(config="plain.yaml")[0] == 0
+    status, messages = check("--rundir", "elsewhere", config="plain.yaml")
+    assert status == 1
+    assert f"the working folder {tmp_path / 'elsewhere'} has no store" in messages
 
 
 def open_data_folder() -> Storage:

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from minicloud.cli import local_cluster
+from tests.support.synced_folders import enter_synced_folder
 
 
 @pytest.fixture(autouse=True)
@@ -49,8 +50,24 @@ def test_it_explains_a_reserved_port(cloudctl, refusals):
     assert "excludedportrange" in cloudctl("dev").err
 
 
-@pytest.mark.parametrize("parent", ["OneDrive", "src"])
-def test_it_warns_of_data_in_onedrive_and_still_starts(cloudctl, tmp_path, parent):
-    done = cloudctl("dev", "--data", str(tmp_path / parent / "cluster"))
-    assert ("is in OneDrive" in done.err) == (parent == "OneDrive")
-    local_cluster.run.assert_called_once()
+@pytest.fixture
+def clone(tmp_path, monkeypatch):
+    """Work in a folder in OneDrive."""
+    return enter_synced_folder(tmp_path, monkeypatch)
+
+
+def test_it_keeps_data_out_of_onedrive_and_finds_it_again(cloudctl, clone, tmp_path):
+    assert cloudctl("dev", "--data", "cluster", "--nodes", "5").status == 0
+    assert cloudctl("dev", "--data", "cluster").status == 0
+    first, second = (call.args for call in local_cluster.run.call_args_list)
+    assert first == second
+    assert first[0].is_relative_to(tmp_path / "local")
+    assert (clone / "cluster").read_text() == f"{first[0]}\n"
+
+
+def test_it_refuses_a_cluster_that_is_in_onedrive_already(cloudctl, clone):
+    (clone / "cluster/node1").mkdir(parents=True)
+    done = cloudctl("dev", "--data", "cluster")
+    assert done.status == 2
+    assert "move it out with this command" in done.err
+    local_cluster.run.assert_not_called()
