@@ -18,6 +18,9 @@ from minicloud.client_config.client_folder import CredentialFile
 
 INHERITED_VARIABLE = "CLOUDCTL_PASSED"
 
+FENCE_VARIABLE = "CLOUDCTL_FENCE"
+"""The variable in which ``cloudctl lock`` gives its job the default fence for writes."""
+
 _CHECKSUM_DIGITS = 8
 """The length of a checksum: enough to notice a change, but too short to reveal a token."""
 

@@ -18,6 +18,7 @@ from minicloud import cli
 from minicloud.cli import invocation
 from minicloud.cli.commands import watch
 from minicloud.cli.invocation import _connect
+from minicloud.cli.options import SharedOptions
 from minicloud.cli.processes import jobs, supervision
 from minicloud.client import Client, TwistedClient, Unauthorized, twisted_client
 from minicloud.client.transports.with_treq import TreqTransport
@@ -384,7 +385,24 @@ def test_an_inherited_fence_applies_at_every_address_of_its_cluster_and_nowhere_
     done = shell.cloudctl("put", "k", "v", *options.split())
     assert (done.status, len(shell.network.seen)) == (0, requests)
     assert ("fence=k" in shell.network.seen[-1].uri) == is_fenced
-    assert ("at https://prod, so its fence does not guard this write to https://test" in done.err) != is_fenced
+    assert ("at https://prod:443, so its fence does not guard this write to https://test" in done.err) != is_fenced
+
+
+def test_a_python_job_is_fenced_while_it_has_the_locks_token_or_its_successor(shell: Surroundings) -> None:
+    shell.export("MINICLOUD_CLIENT=prod")
+    shell.enter("lock", "")
+    Path("prod/token").write_text("new")
+    assert shell.target_of_python() == "prod:443 new prod-ca"
+    assert "fence=k" in shell.network.seen[-1].uri
+    shell.target_of_python(token="another")
+    assert "fence" not in shell.network.seen[-1].uri
+
+
+def test_cloudctls_own_records_are_not_fenced(shell: Surroundings) -> None:
+    shell.enter("lock", "-s x")
+    client = invocation.Invocation(SharedOptions(servers=("x",), output=None, timeout_s=5)).client
+    shell.network.result(client.put("record", "v"))
+    assert "fence" not in shell.network.seen[-1].uri
 
 
 @pytest.mark.parametrize("hidden", ["prod:443", "test:443"])
@@ -458,6 +476,7 @@ def test_a_job_finds_the_new_token_in_the_file_of_its_lock(shell: Surroundings, 
     revoke_all_but(shell, "new")
     os.chdir("open")
     assert shell.target_of_cloudctl() == shell.target_of_python() == "prod:443 new prod-ca"
+    assert "fence=k" in shell.network.seen[-1].uri
 
     shell.export("AUTH_TOKEN=the-jobs-own")
     assert shell.cloudctl("put", "k", "v").status == 1

@@ -141,8 +141,8 @@ def test_a_block_whose_own_write_is_refused_can_clean_up(node, argument):
             finally:
                 assert held.is_lost
                 node.refusal = None
-                await kv.delete("first")
-                await kv.delete("second")
+                await kv.delete("first", fence=False)
+                await kv.delete("second", fence=False)
 
     with pytest.raises(LockLost if argument == "fence" else LeaseLost):
         asyncio.run(hold())

@@ -463,3 +463,12 @@ def test_a_record_that_cannot_be_written_costs_one_warning(program: Program, cap
     program.write({"a/port": 2})
     assert (live.current.port, live.error) == (2, None)
     assert [RECORDS in message for message in caplog.messages] == [True]
+
+
+def test_the_record_of_a_job_outlasts_its_lock(program: Program, network: Network, monkeypatch) -> None:
+    monkeypatch.setenv("CLOUDCTL_FENCE", "lost:1")
+    program.kv = network.client(SERVER)
+    live = program.start(service="shop")
+    assert len(program.records()) == 1
+    network.result(live.close())
+    assert program.records() == []

@@ -1,0 +1,235 @@
+"""Which writes get the fence of a lock without asking for it."""
+
+import asyncio
+import os
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import httpx
+import pytest
+from twisted.internet.defer import Deferred
+
+from minicloud.client import AsyncClient, Client, ClientError, LockLost
+from minicloud.client.fences import JobFence
+from minicloud.client_config.connection import ChosenCluster
+from tests.unit.client.accepting_node import SERVER, TTL_S, AcceptingNode
+
+FENCE_LOST = {"status": 412, "code": "fence_lost", "detail": "it is gone"}
+
+CLUSTER_IDS = {"a": "1", "same": "1", "other": "2", "unknown": ""}
+
+WRITES = {
+    "put": lambda kv, **options: kv.put("k", "v", **options),
+    "delete": lambda kv, **options: kv.delete("k", **options),
+    "delete_prefix": lambda kv, **options: kv.delete_prefix("k/", **options),
+    "add": lambda kv, **options: kv.add("k", **options),
+    "txn": lambda kv, **options: kv.txn(then=[{"delete": {"key": "k"}}], **options),
+    "import": lambda kv, **options: kv.import_lines(b'{"key": "k", "value": "v"}\n', **options),
+    "apply": lambda kv, **options: kv.apply("k/", {"a": 1}, **options),
+    "undo": lambda kv, **options: kv.undo("k", **options),
+    "copy": lambda kv, **options: kv.copy("k", "l", **options),
+    "move": lambda kv, **options: kv.move("k", "l", **options),
+}
+
+
+class Clusters(AcceptingNode):
+    """Each host is a node of the cluster that CLUSTER_IDS gives it."""
+
+    def respond(self, request):
+        if request.url.path != "/cluster/status":
+            return super().respond(request)
+        self.requests.append(request)
+        return httpx.Response(200, json={"cluster_id": CLUSTER_IDS[request.url.host]})
+
+    def at(self, host, token=""):
+        return Client(f"{host}:9001", token=token, transport=httpx.MockTransport(self.respond))
+
+    def fence_of(self, write, kv, **options):
+        self.requests.clear()
+        with suppress(ClientError):  # DONE is not the response of every route.
+            write(kv, **options)
+        return self.requests[-1].url.params.get("fence")
+
+    def fence_of_put(self, kv):
+        return self.fence_of(WRITES["put"], kv)
+
+    def fences_by_key(self):
+        puts = [each for each in self.requests if each.method == "PUT"]
+        return {each.url.path.removeprefix("/kv/"): each.url.params.get("fence") for each in puts}
+
+
+@pytest.fixture
+def node():
+    return Clusters()
+
+
+@pytest.fixture
+def in_job(monkeypatch):
+    def enter(cluster_id="1", token="t"):
+        job = JobFence.of("job:7", ChosenCluster(servers=(SERVER,), token=token), cluster_id)
+        for name, value in job.as_variables().items():
+            monkeypatch.setenv(name, value)
+
+    return enter
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+def test_each_write_in_a_block_is_fenced_unless_it_says_otherwise(node, write):
+    kv = node.client()
+    with kv.lock("lock", TTL_S):
+        assert node.fence_of(write, kv) == node.fence_of(write, kv.with_timeout(5)) == "lock:12"
+        assert node.fence_of(write, kv, fence="own:3") == "own:3"
+        assert node.fence_of(write, kv, fence=False) is None
+    assert node.fence_of(write, kv) is None
+
+
+def test_what_only_reads_is_not_fenced(node):
+    kv = node.client()
+    with kv.lock("lock", TTL_S):
+        assert node.fence_of(lambda kv: kv.txn(then=[{"get": {"key": "k"}}]), kv) is None
+        assert node.fence_of(WRITES["apply"], kv, dry_run=True) is None
+
+
+def test_true_is_no_fence(node):
+    with pytest.raises(TypeError, match="a lock"):
+        node.client().put("k", "v", fence=True)
+
+
+def test_a_lost_lock_stops_writes_until_its_block_ends(node):
+    kv = node.client()
+    with pytest.raises(LockLost), kv.lock("lock", TTL_S):
+        node.refusal = FENCE_LOST
+        with pytest.raises(LockLost):
+            kv["k"] = "v"
+        node.refusal = None
+        with pytest.raises(LockLost):
+            del kv["k"]
+        kv.put("goodbye", "v", fence=False)
+    assert node.fence_of_put(kv) is None
+
+
+def test_only_the_thread_that_has_acquired_a_lock_is_fenced_until_any_thread_releases_it(node):
+    kv = node.client()
+    lock = kv.lock("lock", TTL_S)
+    with ThreadPoolExecutor(1) as other_thread:
+        other_thread.submit(int).result()
+        lock.acquire()
+        assert node.fence_of_put(kv) == "lock:12"
+        assert other_thread.submit(node.fence_of_put, kv).result() is None
+        other_thread.submit(lock.release).result()
+    assert node.fence_of_put(kv) is None
+
+
+def test_a_lost_lock_that_was_never_released_yields_to_its_successor(node):
+    kv = node.client()
+    kv.lock("lock", TTL_S).acquire()
+    node.refusal = FENCE_LOST
+    with pytest.raises(LockLost):
+        kv.put("k", "v")
+    node.refusal = None
+    with kv.lock("lock", TTL_S):
+        kv.put("k", "v")
+    assert node.fence_of_put(kv) is None
+
+
+def test_a_forked_child_is_not_fenced(node, monkeypatch):
+    kv = node.client()
+    child = os.getpid() + 1
+    with kv.lock("lock", TTL_S), monkeypatch.context() as patched:
+        patched.setattr(os, "getpid", lambda: child)
+        assert node.fence_of_put(kv) is None
+
+
+def test_the_innermost_lock_fences_but_a_lost_outer_one_stops_writes_too(node, in_job):
+    in_job(token="")
+    kv = node.client()
+    with pytest.raises(LockLost), kv.lock("outer", TTL_S) as outer:
+        with kv.lock("inner", TTL_S), node.at("other").lock("elsewhere", TTL_S):
+            assert node.fence_of_put(kv) == "inner:12"
+        assert node.fence_of_put(kv) == "outer:12"
+        with kv.lock("inner", TTL_S):
+            node.refusal = FENCE_LOST
+            with pytest.raises(LockLost):
+                kv.put("k", "v", fence=outer)
+            node.refusal = None
+            with pytest.raises(LockLost, match="outer"):
+                kv.put("k", "v")
+    assert node.fence_of_put(kv) == "job:7"
+
+
+OTHER_CLIENTS = [
+    ("a", "t", True),
+    ("same", "t", True),
+    ("unknown", "t", True),
+    ("other", "t", False),
+    ("a", "u", False),
+]
+
+
+@pytest.mark.parametrize(("host", "token", "is_fenced"), OTHER_CLIENTS)
+def test_another_client_is_fenced_if_it_has_the_cluster_and_the_token_of_the_lock(node, host, token, is_fenced):
+    with node.at("a", "t").lock("lock", TTL_S):
+        assert node.fence_of_put(node.at(host, token)) == ("lock:12" if is_fenced else None)
+
+
+@pytest.mark.parametrize(("host", "token", "is_fenced"), OTHER_CLIENTS)
+def test_so_is_a_client_in_a_job(node, in_job, host, token, is_fenced):
+    in_job()
+    kv = node.at(host, token)
+    assert node.fence_of_put(kv) == node.fence_of_put(kv) == ("job:7" if is_fenced else None)
+    assert len(node.requests) == (2 if host == "unknown" else 1), "a known id is asked for only once"
+    assert node.fence_of(WRITES["put"], kv, fence=False) is None
+
+
+def test_a_fence_without_its_origin_applies_everywhere(node, monkeypatch):
+    monkeypatch.setenv("CLOUDCTL_FENCE", "job:7")
+    assert node.fence_of_put(node.at("other", "u")) == "job:7"
+
+
+def test_a_task_is_fenced_only_if_it_began_in_the_block_and_only_until_its_end(node):
+    async def main():
+        kv = AsyncClient(SERVER, transport=httpx.MockTransport(node.respond))
+        is_held, is_over = asyncio.Event(), asyncio.Event()
+
+        async def put_when(event, key):
+            await event.wait()
+            await kv.put(key, "v")
+
+        request = asyncio.create_task(put_when(is_held, "other request"))
+        with pytest.raises(LockLost):
+            async with kv.lock("lock", TTL_S):
+                is_held.set()
+                survivor = asyncio.create_task(put_when(is_over, "survivor"))
+                await kv.put("own", "v")
+                await asyncio.gather(kv.put("child", "v"), request)
+                node.refusal = FENCE_LOST
+                await asyncio.gather(kv.put("refused", "v"), return_exceptions=True)
+                await is_over.wait()
+        node.refusal = None
+        is_over.set()
+        await survivor
+        await kv.put("after", "v")
+
+    asyncio.run(main())
+    fenced = dict.fromkeys(["own", "child", "refused"], "lock:12")
+    assert node.fences_by_key() == fenced | dict.fromkeys(["other request", "survivor", "after"])
+
+
+def test_a_twisted_block_fences_only_its_own_coroutine(node, network):
+    network.serve(SERVER, always=node.respond_to_twisted)
+    kv = network.client(SERVER)
+    has_written, may_end = Deferred(), Deferred()
+
+    async def hold():
+        async with kv.lock("lock", TTL_S):
+            await kv.put("own", "v")
+            has_written.callback(None)
+            await may_end
+        await kv.put("after", "v")
+
+    holding = network.start(hold())
+    network.result(has_written)
+    network.result(kv.put("other request", "v"))
+    may_end.callback(None)
+    network.result(holding)
+    assert node.fences_by_key() == {"own": "lock:12", "other request": None, "after": None}
