@@ -5,7 +5,7 @@ from functools import cache
 
 import pytest
 
-from tests.releases.sources import NoHistory, unpack
+from tests.releases.sources import LAST_RELEASE, NoHistory, unpack
 
 
 @pytest.fixture(scope="session")
@@ -23,3 +23,9 @@ def source_of(tmp_path_factory):
         return folder
 
     return source
+
+
+@pytest.fixture(scope="session")
+def old(source_of):
+    """The variables with which a process runs the last release."""
+    return {"PYTHONPATH": str(source_of(LAST_RELEASE))}

@@ -35,9 +35,6 @@ RELEASES = {
 LAST_RELEASE = next(reversed(RELEASES))
 """The release whose programs, clients and nodes must work with today's code."""
 
-OLDEST_AND_NEWEST = (next(iter(RELEASES)), LAST_RELEASE)
-"""Every sample has these two."""
-
 KEPT = Path(__file__).parent / "kept"
 """Has one folder for each release, with data that it wrote. That of the last release also lists its interface."""
 

@@ -6,7 +6,6 @@ import sys
 
 import pytest
 
-from tests.releases.sources import RELEASES
 from tests.support.processes import TOP, run
 
 pytestmark = pytest.mark.thorough
@@ -106,16 +105,6 @@ def test_each_sample_has_every_test_that_does_not_take_turns(recorded, samples):
 
 def test_stored_data_interfaces_kept_plans_and_planted_bugs_are_never_left_out(recorded):
     assert [case for cases in recorded["left_out"] for case in cases if case.startswith(NEVER_SAMPLED)] == []
-
-
-def test_each_sample_has_the_oldest_release_the_newest_and_its_share_of_the_others(samples):
-    oldest, *others, newest = RELEASES
-    turns = []
-    for sample in samples:
-        releases = set(parameters_of("test_an_upgrade_node_by_node_loses_no_write", sample))
-        assert {oldest, newest} < releases
-        turns += releases - {oldest, newest}
-    assert sorted(turns) == sorted(others)
 
 
 def test_each_sample_has_each_guide_in_one_surrounding_and_uses_every_surrounding(recorded, samples):

@@ -12,8 +12,7 @@ STATES = 10
 """How many states the mirror must show before each kill, and after the last."""
 
 
-def check_mirror_through_kills(cluster, kills, value_bytes, start=None):
-    """``start`` starts a killed node again."""
+def check_mirror_through_kills(cluster, kills, value_bytes):
     states, stopped = [], threading.Event()
 
     def write():
@@ -44,7 +43,7 @@ def check_mirror_through_kills(cluster, kills, value_bytes, start=None):
                 see_more()
                 cluster.kill(killed := cluster.leader())
                 see_more()
-                (start or cluster.start)(killed)
+                cluster.start(killed)
                 cluster.wait_ready(killed)
         finally:
             stopped.set()

@@ -2,7 +2,7 @@
 
 A test that repeats one check over many values of a parameter can be marked like this:
 
-    @pytest.mark.sampled("release", keep=1, always=("0.1", "0.9"))
+    @pytest.mark.sampled("role", keep=1, always=("leader",))
 
 It then runs with the values in ``always``, and with ``keep`` of the others, or more (see
 ``MOST_TURNS``). The number chooses those, and consecutive numbers take turns through all of them.

@@ -15,10 +15,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
 from tests.releases.tls.setups import HOST, NODE_ID, ROOT, HandMadeAuthority, Leaf, Setup
 
-ROLES_OF_0_6 = ("https", "acceptor", "dialler", "forwarding", "cloudctl")
-"""``cloudctl`` also stands for ``TwistedClient``. In 0.6, the other clients had Python's defaults."""
-
-ROLES = (*ROLES_OF_0_6, "client", "async_client")
+ROLES = ("https", "acceptor", "dialler", "forwarding", "cloudctl", "client", "async_client")
+"""``cloudctl`` also stands for ``TwistedClient``."""
 
 YES = "accepted"
 NO = "refused"
@@ -44,13 +42,9 @@ class Row:
     """For forwarding, ``cloudctl`` and the three clients."""
     without_twisted: str = ""
     """For ``Client`` and ``AsyncClient``, where they differ from ``clients``."""
-    in_0_6: Row | None = None
-    """The outcomes in 0.6, where those were a fault."""
 
-    def expected(self, role: str, *, is_0_6: bool = False) -> str:
+    def expected(self, role: str) -> str:
         """Return the cell for one of ROLES."""
-        if is_0_6 and self.in_0_6 is not None:
-            return self.in_0_6.expected(role)
         cells = {
             "https": self.https,
             "acceptor": self.acceptor or self.peers,
@@ -97,12 +91,8 @@ def out_of_date(setup: Setup, words: str) -> Row:
     return Row(setup, peers=words, clients=words)
 
 
-def trusted_unlike_0_6(setup: Setup) -> Row:
-    return evolve(trusted(setup), in_0_6=untrusted(setup))
-
-
-def wrong_host_unlike_0_6(setup: Setup) -> Row:
-    return Row(setup, clients=WRONG_HOST, in_0_6=Row(setup, clients=YES))
+def wrong_host(setup: Setup) -> Row:
+    return Row(setup, clients=WRONG_HOST)
 
 
 def with_crlf(pem: bytes) -> bytes:
@@ -142,17 +132,15 @@ CHAINS = {
     "the intermediate in the CA file": trusted(
         Setup(other=Leaf(issuer=INTERMEDIATE, sends_intermediates=False), trusted=[ROOT, INTERMEDIATE])
     ),
-    "only the intermediate in the CA file": trusted_unlike_0_6(Setup(other=CHAINED, trusted=[INTERMEDIATE])),
-    "the intermediate only in the CA file": trusted_unlike_0_6(
+    "only the intermediate in the CA file": trusted(Setup(other=CHAINED, trusted=[INTERMEDIATE])),
+    "the intermediate only in the CA file": trusted(
         Setup(other=Leaf(issuer=INTERMEDIATE, sends_intermediates=False), trusted=[INTERMEDIATE])
     ),
-    "the intermediate and a leaf in the CA file": trusted_unlike_0_6(
-        Setup(other=CHAINED, trusted=[CHAINED, INTERMEDIATE])
-    ),
+    "the intermediate and a leaf in the CA file": trusted(Setup(other=CHAINED, trusted=[CHAINED, INTERMEDIATE])),
     "another intermediate of the same root": untrusted(Setup(other=Leaf(issuer=SIBLING), trusted=[INTERMEDIATE])),
     "the root of the intermediate in the CA file": untrusted(Setup(trusted=[INTERMEDIATE])),
-    "only the leaf in the CA file": trusted_unlike_0_6(Setup(trusted=[Leaf()])),
-    "only the leaf of a chain in the CA file": trusted_unlike_0_6(Setup(other=CHAINED, trusted=[CHAINED])),
+    "only the leaf in the CA file": trusted(Setup(trusted=[Leaf()])),
+    "only the leaf of a chain in the CA file": trusted(Setup(other=CHAINED, trusted=[CHAINED])),
     "another leaf of the same CA in the CA file": untrusted(Setup(trusted=[Leaf(common_name="another")])),
     "the leaf and its root in the CA file": trusted(Setup(trusted=[Leaf(), ROOT])),
     "signed by a leaf in the CA file": Row(
@@ -176,7 +164,7 @@ NAMES = {
         Setup(host=f"a.{HOST}", other=Leaf(names=("*.cluster.test",))), clients=WRONG_HOST
     ),
     "a wildcard inside a label": Row(shown(names=("k*.cluster.test",)), clients=WRONG_HOST),
-    "a final dot": Row(Setup(host=f"{HOST}."), clients=YES, in_0_6=Row(Setup(host=f"{HOST}."), clients=WRONG_HOST)),
+    "a final dot": Row(Setup(host=f"{HOST}."), clients=YES),
     "a final dot in both": Row(Setup(host=f"{HOST}.", other=Leaf(names=(f"{HOST}.",))), clients=YES),
     "a final dot and another name": Row(Setup(host=f"other.{HOST}."), clients=WRONG_HOST),
     "an international name": Row(
@@ -191,12 +179,9 @@ NAMES = {
     "the common name beside another name": Row(shown(common_name=HOST, names=("other",)), clients=WRONG_HOST),
     "the common name beside an address": Row(shown(common_name=HOST, names=("127.0.0.1",)), clients=WRONG_HOST),
     "the host beside a malformed name": Row(shown(names=(HOST, "DNS:127.0.0.1")), clients=YES),
-    # 0.6 took a certificate without alternative names, or with a malformed one, for any host.
-    "another common name": wrong_host_unlike_0_6(shown(names=())),
-    "only a malformed name": wrong_host_unlike_0_6(shown(names=("*.test",))),
-    "an address as common name": wrong_host_unlike_0_6(
-        Setup(host="127.0.0.1", other=Leaf(common_name="127.0.0.1", names=()))
-    ),
+    "another common name": wrong_host(shown(names=())),
+    "only a malformed name": wrong_host(shown(names=("*.test",))),
+    "an address as common name": wrong_host(Setup(host="127.0.0.1", other=Leaf(common_name="127.0.0.1", names=()))),
 }
 
 DATES = {

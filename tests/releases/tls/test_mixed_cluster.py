@@ -1,7 +1,8 @@
-"""Nodes and ``cloudctl`` of 0.6 and of this checkout talk TLS with each other. Real processes."""
+"""Nodes and ``cloudctl`` of the last release and of this checkout talk TLS with each other. Real processes."""
 
 import pytest
 
+from tests.releases.sources import LAST_RELEASE
 from tests.support.certificates import Authority
 from tests.support.cluster import nodes_in
 from tests.support.processes import PYTHON_M_CLOUDCTL, TOP, run
@@ -28,12 +29,12 @@ def test_links_forwarding_and_cloudctl_work_in_both_directions(source_of, tmp_pa
         return files | {f"peer_{setting}": path for setting, path in files.items()}
 
     # With two voters, nothing is committed unless the link between them works.
-    sources = {"node1": str(source_of("0.6")), "node2": str(TOP)}
+    sources = {"node1": str(source_of(LAST_RELEASE)), "node2": str(TOP)}
     with nodes_in(tmp_path) as cluster:
         cluster.copy_shipped_configs(tls=tls_of, election_timeout_ms=[1500, 2500])
         old, new = (cluster.members[name].start(PYTHONPATH=source) for name, source in sources.items())
         cluster.wait_voters(*sources)
-        assert old.status()["version"] == "0.6.0" != new.status()["version"]
+        assert old.status()["version"] == f"{LAST_RELEASE}.0" != new.status()["version"]
         for leader, follower in ((old, new), (new, old)):
             lead(leader)
             written = follower.succeed("PUT", f"/kv/{leader.name}?forward", LARGE)

@@ -1,6 +1,5 @@
 """``python -m tests.releases.tls.trying ROLE FOLDER`` tries each row of the table, over real sockets.
 
-It runs the minicloud in the working folder, so it uses only names that 0.6 has, too.
 It writes ``outcomes.json`` into FOLDER.
 """
 
@@ -25,6 +24,7 @@ from twisted.internet.threads import deferToThread
 
 import minicloud
 from minicloud.client import AsyncClient, Client, ClientError, TwistedClient
+from minicloud.client.runtime import Runtime
 from minicloud.config import TlsSettings
 from minicloud.http.outgoing.sender import NotSent, Sender
 from minicloud.peer.endpoints import TcpEndpoints
@@ -146,8 +146,6 @@ async def cloudctl(files: Files, other: OtherSide, host: str) -> str:
 
 def client_options(files: Files) -> dict[str, object]:
     """Return the arguments of a ``Client`` or an ``AsyncClient``, for which each name is 127.0.0.1."""
-    from minicloud.client.runtime import Runtime  # The roles of 0.6 do not need it.
-
     runtime = Runtime(resolver=lambda name, done: done(["127.0.0.1"]))
     return {"ca_file": files.ca, "timeout_s": TIMEOUT_S, "runtime": runtime}
 
