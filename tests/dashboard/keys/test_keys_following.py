@@ -7,7 +7,6 @@ import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.task import deferLater
 
-from minicloud.node.errors import UpgradeNeeded
 from tests.dashboard.support.browser import GONE, Browser
 from tests.dashboard.support.cluster_page import LIVE, hide
 from tests.dashboard.support.fake_nodes import FakeNodes
@@ -293,17 +292,3 @@ async def test_a_chosen_expiry_is_not_lost_if_another_client_renews_the_key(brow
     await keys.click("save", "Not saved")
     await keys.click("overwrite", "Saved")
     assert nodes.record("session").ttl_ms == 300_000
-
-
-@pytest.mark.always
-@pytest_twisted.ensureDeferred
-async def test_the_time_that_a_key_has_left_passes_while_the_machine_sleeps(browser: Browser, nodes: FakeNodes) -> None:
-    nodes.put("session", b"ann", ttl_ms=300_000)
-    keys = await KeysPage.open_key(browser, nodes, "session")
-    await keys.page.click("edit")
-    await keys.page.evaluate("Date.now = ((now) => () => now() + 240_000)(Date.now)")  # performance.now() stands still.
-    await keys.page.fill("value", "bob")
-    nodes.cluster.nodes["node1"].script.append(UpgradeNeeded())  # So the page must send the time that is left.
-    keys.page.expect_errors("status of 503")
-    await keys.click("save", "Saved")
-    assert 0 < nodes.record("session").ttl_ms < 60_000

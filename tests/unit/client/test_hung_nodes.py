@@ -113,7 +113,9 @@ def test_a_follower_whose_leader_hangs_gets_the_write_after_the_election(network
     assert network.result(created).secret == "secret"
 
 
-@pytest.mark.parametrize("refusal", [problem(404, "unknown_path"), raw(404), raw(403)], ids=["0.5", "404", "403"])
+@pytest.mark.parametrize(
+    "refusal", [problem(404, "unknown_path"), raw(404), raw(403)], ids=["unknown path", "404", "403"]
+)
 def test_the_write_is_sent_if_a_node_or_a_proxy_does_not_know_the_ping(network: Network, refusal) -> None:
     network.serve(A, always=DONE)
     network.pings[A] = refusal

@@ -87,8 +87,8 @@ def test_an_unknown_program_is_reported_before_anything_is_sent(network: Network
 # --batch
 
 
-def change(revision: int, *, is_last: bool | None = True, event_id: str | None = None) -> bytes:
-    data = {"key": "k", "value": "v", "revision": revision} | ({} if is_last is None else {"ends_revision": is_last})
+def change(revision: int, *, is_last: bool = True, event_id: str | None = None) -> bytes:
+    data = {"key": "k", "value": "v", "revision": revision, "ends_revision": is_last}
     event_id = (f"{revision}" if is_last else f"{revision}.1") if event_id is None else event_id
     return (f"id: {event_id}\n" * bool(event_id) + f"event: put\ndata: {json.dumps(data)}\n\n").encode()
 

@@ -39,10 +39,10 @@ def test_an_http_1_0_client_gets_no_chunks(stage):
     page = EventClient(connection, stage.clock)
     assert "Transfer-Encoding" not in page.head
     assert "Connection: close" in page.head
-    assert page.names() == ["cluster", "rates", "changes", "news"]
+    assert page.names() == ["cluster", "rates", "changes"]
     stage.servers["node1"].shut_down(1.0)
     assert connection.closing
-    assert len(split_events(page.body)) == 4
+    assert len(split_events(page.body)) == 3
 
 
 def test_head_returns_the_headers_and_keeps_the_connection(stage):
@@ -103,7 +103,7 @@ def test_invalid_parameters_are_rejected(stage, query):
 
 
 def test_the_stream_begins_with_one_event_of_each_kind(stage):
-    assert stage.watch().names() == ["cluster", "rates", "changes", "news"]
+    assert stage.watch().names() == ["cluster", "rates", "changes"]
 
 
 @pytest.mark.thorough
@@ -180,7 +180,7 @@ def test_format_json_returns_the_same_events_as_one_document(stage):
     assert response["Content-Type"] == "application/json"
     assert response["Cache-Control"] == "no-store"
     document = response.json
-    assert list(document) == ["cluster", "rates", "changes", "member_rates", "news"]
+    assert list(document) == ["cluster", "rates", "changes", "member_rates"]
     assert list(document["cluster"]) == list(page.events("cluster")[0])
     assert document["rates"] == page.events("rates")[0]
     assert document["changes"] == page.events("changes")[0]
