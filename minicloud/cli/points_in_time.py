@@ -20,7 +20,7 @@ import re
 from datetime import UTC, date, datetime, time
 from typing import NamedTuple
 
-from minicloud.common.durations import format_ttl, parse_seconds, parse_typed_seconds
+from minicloud.common.durations import capital_m_advice, format_ttl, parse_seconds, parse_typed_seconds
 
 _TIME = re.compile(
     r"""
@@ -58,7 +58,7 @@ def parse_point_in_time(typed: str, now: datetime) -> TypedPointInTime:
         return TypedPointInTime(age if parse_seconds(age) is not None else format_ttl(seconds))
     found = _TIME.fullmatch(text.upper())
     if found is None or not text:
-        raise ValueError(f"{_EXPECTED}, not {typed!r}")
+        raise ValueError(f"{_EXPECTED}, not {typed!r}{capital_m_advice(typed)}")
     try:
         return _time(found, now)
     except (OverflowError, OSError):  # Windows has no local time before 1970.

@@ -72,7 +72,7 @@ def measure_history(run: BenchmarkRun) -> None:
     print_head("overwritten keys", "with the history", "switched off", "ratio")
     for keys in sorted({EMPTY_KEYS, min(run.keys, 100 * EMPTY_KEYS)}):
         with run.minicloud() as kept, run.minicloud("switched off") as off:
-            off.leading_node.succeed("PUT", "/history-rules?prefix=&versions=0")
+            off.leading_node.succeed("PUT", "/history-rules?prefix=&all&versions=0")
             measures = {}
             for system in (kept, off):
                 system.import_keys(_names(keys))

@@ -12,7 +12,7 @@ from tests.support.cloudctl_cluster import CloudctlCluster
 @pytest.fixture
 def kv(cluster: CloudctlCluster) -> Iterator[Client]:
     with Client(cluster.server_of("leader")) as kv:
-        kv.delete_prefix("app")
+        kv.delete_prefix("app", raw_prefix=True)
         for key in ("app/SAME", "app/CHANGED", "app/GONE", "apple"):
             kv.put(key, "it's $1")
         kv.put("app/session", "x", ttl="1h")

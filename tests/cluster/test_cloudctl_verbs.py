@@ -128,7 +128,7 @@ def test_add_counts(cloudctl: Any) -> None:
 def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     for key in ("test/a", "test/b", "test/ab"):
         cloudctl("put", key, "v")
-    assert cloudctl("delete", "--prefix", "test/a").startswith("test/a: 2 keys deleted, revision ")
+    assert cloudctl("delete", "--prefix", "test/a", "--raw-prefix").startswith("test/a: 2 keys deleted, revision ")
     assert cloudctl("list", "test/") == "test/b\n"
 
 
@@ -170,7 +170,7 @@ def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudct
     cloudctl("import", str(tmp_path / "keys.ndjson"), *patient)
     backup = str(tmp_path / "backup.ndjson")
     saved = cluster.cloudctl("backup", backup, *patient, server=server).stderr
-    cloudctl("delete", "--prefix", "test/1")
+    cloudctl("delete", "--prefix", "test/1", "--raw-prefix")
     cloudctl("put", "test/new", "v")
     restored = cloudctl("restore", "--yes", backup, *patient)
     assert restored.startswith(saved.replace("saved", "restored, revision").rstrip())

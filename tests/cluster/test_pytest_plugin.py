@@ -46,9 +46,9 @@ def app(minicloud_url):
         kv.forget("app/theme")
         kv.set_history_rule("app/", versions=1, age=60)
         if len(first_rules) % 2:
-            kv.remove_history_rule("")
+            kv.remove_history_rule("", all=True)
         else:
-            kv.set_history_rule("", versions=3, age=60)
+            kv.set_history_rule("", versions=3, age=60, all=True)
 
 def test_client_first(minicloud, app):
     assert "app/theme" in minicloud

@@ -52,7 +52,7 @@ def kv(node: Node) -> Iterator[Client]:
 @pytest.fixture
 def start(node: Node, kv: Client, tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts an instance in a folder of that name. Its token has the least rights."""
-    token = kv.create_token("shop", prefixes=LOCK, read_prefixes="shop/").secret
+    token = kv.create_token("shop", prefixes=LOCK, read_prefixes="shop/", raw_prefix=True).secret
     variables = {"MINICLOUD_SERVER": f"{node.host}:{node.http_port}", "AUTH_TOKEN": token}
     with ExitStack() as stack:
 

@@ -41,7 +41,7 @@ def test_every_process_has_one_state_and_the_last_process_has_the_last(tmp_path:
     with ExitStack() as stack:
         cluster = stack.enter_context(cluster_in(tmp_path, CloudctlCluster, auth_token=admin_token, auth_reads=True))
         kv = stack.enter_context(Client(cluster.servers, token=admin_token, timeout_s=60))
-        kv.remove_history_rule("")
+        kv.remove_history_rule("", all=True)
         token = kv.create_token("shop", read_only=True, prefixes=["shared/", "shop/"]).secret
         connection = {"MINICLOUD_SERVER": cluster.servers, "AUTH_TOKEN": token}
         services = []

@@ -47,7 +47,7 @@ def shared_node(running_browser: Browser, tmp_path_factory: pytest.TempPathFacto
 @pytest.fixture
 def node(shared_node: Node) -> Node:
     """The node with a history and two folders. All keys of these tests begin with "s"."""
-    send(shared_node, "DELETE", "/kv?prefix=s")
+    send(shared_node, "DELETE", "/kv?prefix=s&raw_prefix")
     send(shared_node, "PUT", "/history-rules?prefix=")
     merge(shared_node, SHOP)
     send(shared_node, "PUT", "/kv/staging/level", b"debug")

@@ -35,8 +35,8 @@ LOSE_RESPONSE = """requests.replacement = (path, method) => {
 def node(shared_node: Node) -> Node:
     """The node with the default history rule, and two keys under shop/."""
     for rule in send(shared_node, "GET", "/history-rules")["rules"]:
-        send(shared_node, "DELETE", f"/history-rules?prefix={rule['prefix']}")
-    send(shared_node, "DELETE", "/kv?prefix=shop")
+        send(shared_node, "DELETE", f"/history-rules?prefix={rule['prefix']}&all={not rule['prefix']}")
+    send(shared_node, "DELETE", "/kv?prefix=shop&raw_prefix")
     send(shared_node, "PUT", "/history-rules?prefix=")
     store(shared_node, "shop/pool", "shop/db/host", "shopping")
     return shared_node
@@ -168,8 +168,8 @@ async def test_an_undo_does_not_blame_a_ttl_alone_for_a_dropped_value(node: Node
 @pytest.mark.parametrize(
     ("setup", "warning", "offers_undo"),
     [
-        ("DELETE /history-rules?prefix=", "cannot be undone", False),
-        ("PUT /history-rules?prefix=sh&versions=0", "cannot be undone", False),
+        ("DELETE /history-rules?prefix=&all", "cannot be undone", False),
+        ("PUT /history-rules?prefix=sh&raw_prefix&versions=0", "cannot be undone", False),
         ("PUT /history-rules?prefix=shop/db/&versions=0", "a part of this folder", True),
         ("POST /locks/shop/lock?ttl=5m", "The folder has locks", True),
     ],
@@ -202,6 +202,6 @@ async def test_a_token_deletes_only_folders_that_it_may_write_whole(node: Node, 
     await keys.page.click("undo-folder")
     await confirm(keys, "Changes to 1 key undone")
 
-    send(node, "DELETE", "/history-rules?prefix=")
+    send(node, "DELETE", "/history-rules?prefix=&all")
     await keys.page.click("delete-folder")
     await keys.page.until_text("question-warning", "cannot be undone")

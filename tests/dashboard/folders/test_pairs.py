@@ -177,7 +177,7 @@ async def test_a_lost_response_is_explained(node: Node, browser: Browser) -> Non
 
 @pytest_twisted.ensureDeferred
 async def test_no_undo_is_offered_without_a_history(node: Node, browser: Browser) -> None:
-    send(node, "DELETE", "/history-rules?prefix=")
+    send(node, "DELETE", "/history-rules?prefix=&all")
     keys = await begin(browser, node, "rename")
     keys.page.expect_errors("status of 4")
     await preview(keys, "sandbox/")
@@ -205,7 +205,7 @@ async def test_an_undo_warns_if_only_some_old_names_come_back(node: Node, browse
     keys.page.expect_errors("status of 4")
     await preview(keys, "sandbox/")
     await keys.click("pair-write", "Renamed", "pair-outcome")
-    send(node, "PUT", "/history-rules?prefix=shop/pool&versions=0")
+    send(node, "PUT", "/history-rules?prefix=shop/pool&raw_prefix&versions=0")
     send(node, "DELETE", "/history-rules?prefix=shop/pool")
     await keys.page.click("pair-undo")
     await keys.page.until_text("question-warning", "the only copy")
@@ -218,7 +218,7 @@ async def test_an_undo_names_the_keys_that_it_deletes_for_good(node: Node, brows
     keys = await begin(browser, node, "copy", "shop/")
     await preview(keys, "vault/")
     await keys.click("pair-write", "Copied", "pair-outcome")
-    send(node, "PUT", "/history-rules?prefix=vault/pool&versions=0")
+    send(node, "PUT", "/history-rules?prefix=vault/pool&raw_prefix&versions=0")
     await keys.page.click("pair-undo")
     await keys.page.until_text("question-warning", "No history is kept for vault/pool, so this cannot be undone.")
     send(node, "DELETE", "/history-rules?prefix=vault/pool")

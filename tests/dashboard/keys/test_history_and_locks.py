@@ -95,7 +95,7 @@ async def test_putting_back_warns_if_the_key_has_just_stopped_keeping_history(br
         const real = window.fetch;
         window.fetch = async (path, options) => {
             if (String(path).includes("history-rules")) {
-                await real("history-rules?prefix=seed&versions=0", {...options, method: "PUT"});
+                await real("history-rules?prefix=seed&raw_prefix&versions=0", {...options, method: "PUT"});
             }
             return real(path, options);
         };

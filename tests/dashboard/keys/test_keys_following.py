@@ -256,7 +256,7 @@ async def test_a_new_key_can_expire(browser: Browser, nodes: FakeNodes) -> None:
     await keys.choose_expiry("after", "soon")
     await keys.click("save", "Enter the time until the key expires, such as 30s, 5m or 2h.")
     assert await keys.page.focused() == "ttl"
-    await keys.choose_expiry("after", "1M")
+    await keys.choose_expiry("after", "1h30M")
     await keys.click("save", "Write m for minutes, or 30d for a month.")
     await keys.choose_expiry("after", "1d5m30S")
     await keys.click("save", "Created")

@@ -15,7 +15,7 @@ STAGING = {"banner": MARKUP, "host": "db-2", "pool": "10"}
 
 def with_two_folders(node: Node) -> Node:
     """Give the node a history and two folders. All keys of these tests begin with "s"."""
-    send(node, "DELETE", "/kv?prefix=s")
+    send(node, "DELETE", "/kv?prefix=s&raw_prefix")
     send(node, "PUT", "/history-rules?prefix=")
     apply(node, "shop/", SHOP)
     apply(node, "staging/", STAGING)

@@ -31,7 +31,7 @@ def stored(node: Node, key: str) -> dict:
 
 
 def new_token(node: Node, **fields: object) -> str:
-    response = send(node, "POST", "/tokens", json.dumps(fields).encode(), Content_Type="application/json")
+    response = send(node, "POST", "/tokens?raw_prefix", json.dumps(fields).encode(), Content_Type="application/json")
     assert "token" in response, response
     return response["token"]
 

@@ -95,7 +95,8 @@ async def set_rule(program: Program) -> None:
     """Change how many versions are kept."""
     prefix = program.random.choice(("", PREFIX, program.key))
     versions = program.random.choice((0, 1, 3, 10))
-    await program.call(f"keep {versions} of {prefix!r}", program.admin.set_history_rule(prefix, versions=versions))
+    setting = program.admin.set_history_rule(prefix, versions=versions, age="30d", all=not prefix, raw_prefix=True)
+    await program.call(f"keep {versions} of {prefix!r}", setting)
 
 
 @define

@@ -104,7 +104,7 @@ async def delete_prefix(program: Program) -> None:
     """Delete the shared keys. That takes several steps if there are more than three."""
     prefix = f"{PREFIX}k"
     call = await program.write(
-        f"delete {prefix}*", lambda note: program.kv.delete_prefix(prefix, note=note), has_steps=True
+        f"delete {prefix}*", lambda note: program.kv.delete_prefix(prefix, note=note, raw_prefix=True), has_steps=True
     )
     program.expect_room(call)
     if not call.has_failed:

@@ -105,7 +105,14 @@ def test_other_text_is_refused(typed: str) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    ["get k --at", "list --at", "export --format json --at", "history --since", "undo k --at", "undo --by ann --since"],
+    [
+        "get k --at",
+        "list --at",
+        "export --all --format json --at",
+        "history --since",
+        "undo k --at",
+        "undo --by ann --since",
+    ],
 )
 def test_each_option_takes_a_local_time_and_says_what_it_understood(
     network: Network, cloudctl: Cloudctl, command: str

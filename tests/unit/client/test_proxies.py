@@ -63,7 +63,7 @@ CALLS = {
     "lease_info": lambda kv: kv.lease_info(7),
     "renew_lease": lambda kv: kv.renew_lease(7),
     "revoke_lease": lambda kv: kv.revoke_lease(7),
-    "remove_history_rule": lambda kv: kv.remove_history_rule(""),
+    "remove_history_rule": lambda kv: kv.remove_history_rule("", all=True),
     "top": lambda kv: kv.top(),
     "members": lambda kv: kv.members(),
     "remove": lambda kv: kv.remove("node3"),

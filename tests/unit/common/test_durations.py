@@ -41,7 +41,9 @@ def test_the_parts_of_a_duration_add_up_and_a_formatted_ttl_is_read_back():
     units_ms = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
     for _ in range(300):
         counts = {unit: random.randrange(1, 1000) for unit in random.sample(list(units_ms), random.randint(1, 5))}
-        text = "".join(f"{count}{random.choice((unit, unit.upper()))}" for unit, count in counts.items())
+        text = "".join(
+            f"{count}{random.choice((unit, unit if unit == 'm' else unit.upper()))}" for unit, count in counts.items()
+        )
         total_ms = sum(count * units_ms[unit] for unit, count in counts.items())
         assert parse_ttl_ms(text) == parse_ttl_ms(format_ttl(total_ms / 1000)) == total_ms, text
 
@@ -57,3 +59,9 @@ def test_people_may_spell_units_out(text, seconds):
 @pytest.mark.parametrize("text", ["", "min", "1mo", "1 month", "1y", "1w2", "-1w", "1w" * 9999])
 def test_a_unit_without_a_fixed_length_is_refused(text):
     assert parse_typed_seconds(text) is None
+
+
+@pytest.mark.parametrize("text", ["6M", "1.5M", "1h30M", "1M 30s", "1w 2M"])
+def test_a_capital_m_is_no_unit(text):
+    assert (parse_seconds(text), parse_typed_seconds(text)) == (None, None)
+    assert parse_typed_seconds(text.lower())

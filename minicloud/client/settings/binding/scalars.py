@@ -172,7 +172,7 @@ def _read_float(text: str) -> float:
 
 def _read_duration(text: str) -> timedelta:
     """Take ``90``, ``1m30s``, ``0:01:30`` and ``PT90S``."""
-    if (seconds := parse_typed_seconds(text)) is not None:
+    if (seconds := parse_typed_seconds(text.lower())) is not None:  # A stored ``5M`` means minutes.
         return timedelta(seconds=seconds)
     if clock := re.fullmatch(r"(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)", text):
         return timedelta(hours=int(clock[1]), minutes=int(clock[2]), seconds=float(clock[3]))

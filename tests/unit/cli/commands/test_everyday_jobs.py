@@ -56,7 +56,7 @@ def test_find_says_if_no_match_may_come_from_a_slip(cloudctl, world):
 def test_find_searches_all_that_a_limited_token_may_read(cloudctl, network, monkeypatch):
     world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
     world.apply(Rewrite(tuple(Edit(key, 0, value) for key, value in KEYS.items())))
-    rights = ("--prefix", "staging/", "--prefix", "shop/h", "--read-prefix", "shop/")
+    rights = ("--prefix", "staging/", "--prefix", "shop/h", "--raw-prefix", "--read-prefix", "shop/")
     monkeypatch.setenv("AUTH_TOKEN", cloudctl("token", "create", "dev", *rights).out.decode().strip())
     found = cloudctl("find", "host")
     assert (found.status, found.out) == (0, b"shop/host\nstaging/host\n")

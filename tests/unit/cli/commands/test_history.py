@@ -24,7 +24,7 @@ def test_each_way_to_write_takes_a_note(cloudctl, tmp_path):
         ("txn", str(tmp_path / "txn.json"), "txn"),
         ("import", str(tmp_path / "keys.env"), "import"),
         ("delete", "n", "delete"),
-        ("delete", "--prefix", "t", "prefix"),
+        ("delete", "--prefix", "t", "--raw-prefix", "prefix"),
         ("undo", "t", "--yes", "undo"),
     ):
         assert cloudctl(*command, "-m", note).status == 0
@@ -151,7 +151,7 @@ def test_hidden_values_are_in_no_format(cloudctl, world):
 
 @pytest.mark.thorough
 def test_versions_that_are_gone_are_named(cloudctl, world):
-    cloudctl("history-rule", "set", "--versions", "1")
+    cloudctl("history-rule", "set", "--all", "--versions", "1")
     _gone, oldest, _newest = (world.put("cut", value) for value in (b"1", b"2", b"3"))
     world.put("whole", b"1")
     for arguments in (["cut"], ["--since", "1h"]):
@@ -166,7 +166,7 @@ def test_versions_that_are_gone_are_named(cloudctl, world):
 
 @pytest.mark.thorough
 def test_a_cluster_without_a_history_says_so(cloudctl, world):
-    cloudctl("history-rule", "remove", "")
+    cloudctl("history-rule", "remove", "--all")
     world.put("k", b"1")
     world.put("k", b"2")
     done = cloudctl("history", "k")

@@ -46,12 +46,13 @@ def typed(raw: str):
 
 @pytest.mark.medium(but_first=4)
 @pytest.mark.parametrize("raw", [*DAMAGED, *WHOLE])
-def test_put_stores_what_it_got_and_warns_only_of_lost_quotes(cloudctl, world, raw):
+def test_put_refuses_only_a_value_that_has_lost_quotes(cloudctl, world, raw):
     arguments = (DAMAGED | WHOLE)[raw]
     with typed(raw):
         done = cloudctl("put", "k", *arguments)
-    assert (done.status, world.value("k")) == (0, arguments[0].encode())
-    assert (lost_quotes.HOW_TO_KEEP_QUOTES in done.err) == (raw in DAMAGED)
+        assert (done.status, world.value("k")) == ((2, None) if raw in DAMAGED else (0, arguments[0].encode()))
+        assert (lost_quotes.HOW_TO_KEEP_QUOTES in done.err) == (raw in DAMAGED)
+        assert (cloudctl("put", "--raw", "k", *arguments).err, world.value("k")) == ("", arguments[0].encode())
 
 
 @pytest.mark.parametrize("raw", SPLIT)

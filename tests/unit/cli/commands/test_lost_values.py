@@ -51,7 +51,7 @@ def pipe_keys(monkeypatch, keys):
     "command",
     [
         "delete --prefix app/old/",
-        "import -",
+        "import - --overwrite",
         "apply - --prefix app/old/ --yes",
         "edit app/old/ --yes",
         "copy app/other/ app/old/ --exact --yes",
@@ -64,7 +64,7 @@ def test_a_change_that_overflows_the_history_says_so(cloudctl, by_hand, world, m
     store(world, MANY)
     created = world.revision()
     if setting == "a key without history":
-        cloudctl("history-rule", "set", "app/old/0", "--versions", "0")
+        cloudctl("history-rule", "set", "app/old/0", "--raw-prefix", "--versions", "0")
     if setting == "limited token":
         limit_token(cloudctl, monkeypatch)
     pipe_keys(monkeypatch, MANY)
@@ -77,9 +77,9 @@ def test_a_change_that_overflows_the_history_says_so(cloudctl, by_hand, world, m
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_limited", [False, True])
-@pytest.mark.parametrize("command", ["delete --prefix {}", "import -"])
+@pytest.mark.parametrize("command", ["delete --prefix {}", "import - --overwrite"])
 def test_a_history_that_is_merely_full_is_not_blamed(cloudctl, by_hand, world, monkeypatch, command, is_limited):
-    cloudctl("history-rule", "set", "app/mixed/b", "--versions", "0")
+    cloudctl("history-rule", "set", "app/mixed/b", "--raw-prefix", "--versions", "0")
     store(world, MANY)
     cloudctl("delete", "--prefix", "app/")
     if is_limited:
@@ -95,12 +95,12 @@ def test_a_history_that_is_merely_full_is_not_blamed(cloudctl, by_hand, world, m
 @pytest.mark.thorough
 def test_a_script_that_is_promised_a_whole_undo_gets_both_warnings(cloudctl, world, monkeypatch):
     monkeypatch.setattr(transfers, "CHUNK_BYTES", 500)
-    cloudctl("history-rule", "set", "app/old/0", "--versions", "0")
+    cloudctl("history-rule", "set", "app/old/0", "--raw-prefix", "--versions", "0")
     pipe_keys(monkeypatch, MANY)
     assert cloudctl("import", "-").err.startswith("This took"), "new keys lose nothing"
     store(world, MANY)
     pipe_keys(monkeypatch, MANY)
-    said = cloudctl("import", "-").err
+    said = cloudctl("import", "-", "--overwrite").err
     assert FULL in said and "keeps nothing for 'app/old/0'" in said
     assert said.splitlines()[-1].startswith("  cloudctl undo --revision")
 
@@ -186,7 +186,7 @@ def test_an_undo_warns_of_deletes_beyond_its_preview(by_hand, network, monkeypat
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
-    "selection", ["--revision {moved}", "--prefix app --at {before}", "--by (admin) --since {before}"]
+    "selection", ["--revision {moved}", "--prefix app --raw-prefix --at {before}", "--by (admin) --since {before}"]
 )
 def test_a_partial_undo_of_a_move_warns_before_its_question(cloudctl, world, monkeypatch, selection):
     store(world, MANY)

@@ -6,46 +6,45 @@ import pytest
 from click.shell_completion import ShellComplete
 
 from minicloud.cli.command import cli
-from minicloud.cli.commands.retention import DEFAULT_AGE_S, DEFAULT_VERSIONS
-from minicloud.kv.history.versions import DEFAULT_RULE
 from tests.support.scripted_servers import document
 from tests.unit.cli.in_process import SERVER, answer
+from tests.unit.cli.real_routes import versions
 from tests.unit.cli.scripted_rules import changes, serve_rules
 
 
 def test_rules_are_set_listed_and_removed(cloudctl, world):
     assert cloudctl("history-rule", "set", "logs/", "--versions", "0").status == 0
-    assert cloudctl("history-rule", "set", "--age", "2d").status == 0
+    assert cloudctl("history-rule", "set", "--all", "--age", "2d").status == 0
     assert cloudctl("history-rule", "list").out.decode().splitlines()[1:] == [
         "(all keys)\t10\t2d 0h",
         "logs/\t0\t30d 0h",
     ]
-    for prefix in ("logs/", ""):
+    for prefix in ("logs/", "--all"):
         assert b"rule removed" in cloudctl("history-rule", "remove", prefix).out
     assert "keeps no history" in cloudctl("history-rule", "list").err
 
 
-@pytest.mark.parametrize("words", [("set", "--age", "7"), ("set", "new/", "--age", "1.5"), ("remove", "")])
-def test_a_slip_that_erases_the_history_needs_an_answer_on_a_terminal(cloudctl, network, monkeypatch, terminal, words):
+def test_removing_the_rule_for_all_keys_needs_an_answer_on_a_terminal(cloudctl, by_hand, network, monkeypatch):
     serve_rules(network, ("", 10, "30d"))
+    words = ("history-rule", "remove", "--all")
     answer(monkeypatch, "n")
-    declined = cloudctl("history-rule", *words, on=terminal)
+    declined = by_hand(*words)
     assert (declined.status, changes(network)) == (1, [])
     assert "[y/N]" in declined.err and SERVER in declined.err
-    for unasked in (cloudctl("history-rule", *words), cloudctl("history-rule", *words, "--yes", on=terminal)):
+    for unasked in (cloudctl(*words), by_hand(*words, "--yes")):
         assert unasked.status == 0
         assert "erased for good" in unasked.err and "[y/N]" not in unasked.err
     answer(monkeypatch, "y")
-    assert cloudctl("history-rule", *words, on=terminal).status == 0
+    assert by_hand(*words).status == 0
     assert len(changes(network)) == 3
 
 
 @pytest.mark.parametrize(
     ("words", "is_stricter"),
     [
-        (("set", "--age", "7m"), True),
+        (("set", "--all", "--age", "7min"), True),
         (("set", "app/", "--versions", "9"), True),
-        (("set", "config/"), True),
+        (("set", "config/"), False),
         (("remove", "config/"), True),
         (("set", "--versions", "11"), False),
         (("set", "logs/", "--versions", "1", "--age", "1s"), False),
@@ -67,12 +66,8 @@ def test_a_delete_says_which_keys_no_undo_brings_back(cloudctl, network, termina
     assert cloudctl("delete", "--prefix", prefix, on=terminal).err == (warning if named else "")
 
 
-def test_the_defaults_are_those_of_the_store():
-    assert (DEFAULT_RULE.versions, DEFAULT_RULE.age_ms) == (DEFAULT_VERSIONS, DEFAULT_AGE_S * 1000)
-
-
 @pytest.mark.thorough
-def test_one_limit_keeps_the_other_and_no_limit_resets_both(cloudctl, world):
+def test_a_rule_keeps_each_limit_that_is_not_given(cloudctl, world):
     def set_rule(prefix, *options):
         cloudctl("history-rule", "set", prefix, *options)
         rules = json.loads(cloudctl("history-rule", "list", "-o", "json").out)["rules"]
@@ -82,7 +77,7 @@ def test_one_limit_keeps_the_other_and_no_limit_resets_both(cloudctl, world):
     assert set_rule("config/", "--age", "2h") == (100, "7200s")
     assert set_rule("config/", "--versions", "200") == (200, "7200s")
     assert set_rule("config/db/", "--age", "1w") == (200, "604800s"), "these keys had 200 versions, too"
-    assert set_rule("config/") == (10, "2592000s")
+    assert set_rule("config/") == (200, "7200s")
     assert set_rule("logs/", "--versions", "0") == (0, "2592000s")
     assert set_rule("logs/audit/", "--age", "1h") == (10, "3600s")
     done = cloudctl("history-rule", "set", "config/db/", "--age", "8d")
@@ -132,3 +127,38 @@ def test_forget_and_its_help_name_the_copies_that_survive(cloudctl, network):
     for text in (cloudctl("forget", "k").err, cloudctl("forget", "--help").out.decode()):
         for copy in ("other keys", "URL", "exports", "backups", "cache"):
             assert copy in " ".join(text.split())
+
+
+@pytest.mark.medium(but_first=1)
+@pytest.mark.parametrize("words", [("set", "--versions", "0"), ("set", "", "--age", "1d"), ("remove", ""), ("remove",)])
+def test_an_unset_prefix_does_not_erase_the_history_of_all_keys(cloudctl, world, words):
+    before = world.node().store.history.rules
+    refused = cloudctl("history-rule", *words)
+    assert refused.status and "--all" in refused.err and world.node().store.history.rules == before
+    assert cloudctl("history-rule", *words, "--all").status == 0
+    assert world.node().store.history.rules != before
+
+
+@pytest.mark.parametrize("command", ["set", "remove"])
+def test_a_rule_has_either_a_prefix_or_all(cloudctl, command):
+    assert cloudctl("history-rule", command, "logs/", "--all").status == 2
+
+
+@pytest.mark.parametrize("age", ["6m", "6M", "120m", "1.5m", "30"])
+def test_an_age_that_is_easily_misread_is_refused(cloudctl, network, age):
+    serve_rules(network, ("", 10, "30d"))
+    refused = cloudctl("history-rule", "set", "shop/", "--age", age, "--yes")
+    assert (refused.status, changes(network)) == (2, []) and "180d" in refused.err
+
+
+def test_forget_asks_a_person_before_it_takes_a_prefix(cloudctl, by_hand, world, monkeypatch):
+    def earlier_values():
+        return len(versions(cloudctl, "shop/")) - 1
+
+    world.put("shop/host", b"first")
+    for run, words, typed in ((by_hand, (), "y"), (by_hand, ("--yes",), "n"), (cloudctl, (), "n")):
+        world.put("shop/host", b"later")
+        answer(monkeypatch, "n")
+        assert (by_hand("forget", "--prefix", "shop/").status, earlier_values()) == (1, 1)
+        answer(monkeypatch, typed)
+        assert (run("forget", "--prefix", "shop/", *words).status, earlier_values()) == (0, 0)

@@ -12,6 +12,7 @@ import pytest
 
 from minicloud.cli.commands import transfers
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, problem, raw, silence
+from tests.support.world import RealWorld
 from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal, pipe_in
 
 LINES = b'{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n'
@@ -82,17 +83,31 @@ def test_an_export_keeps_the_mode_and_the_owner_of_a_file_and_a_new_one_is_priva
         (("--format", "env", "--as-variables"), b'{"key":"app/folder/","value":""}\n'),
     ],
 )
-def test_an_export_that_requires_keys_writes_nothing_without_them(
+def test_an_export_of_a_prefix_without_keys_writes_nothing(
     network: Network, cloudctl: Cloudctl, tmp_path: Path, options: tuple[str, ...], exported: bytes
 ) -> None:
     network.serve(SERVER, always=lambda request: (COUNT if b"count" in request.uri else raw(200, exported))(request))
     file = tmp_path / "settings"
     file.write_bytes(b"the last good ones")
-    assert cloudctl("export", "app/", "--require-keys", "--to", str(file), *options).status == 3
+    assert cloudctl("export", "app/", "--to", str(file), *options).status == 3
     assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"the last good ones"]
     printed = cloudctl("export", "app/", "--require-keys", *options)
     assert (printed.status, printed.out) == (3, b"")
-    assert cloudctl("export", "app/", "--to", str(file), *options).status == 0
+    assert cloudctl("export", "app/", "--allow-empty", "--require-keys", *options).status == 2
+    assert cloudctl("export", "app/", "--allow-empty", "--to", str(file), *options).status == 0
+    assert b"good" not in file.read_bytes()
+
+
+def test_an_export_of_all_keys_needs_keys_only_on_request(cloudctl: Cloudctl, world: RealWorld) -> None:
+    assert (cloudctl("export").status, cloudctl("export", "--require-keys").status) == (0, 3)
+
+
+@pytest.mark.parametrize("words", [("",), ("", "--format", "env"), ("--format", "yaml"), ("shop/", "--all")])
+def test_an_unset_prefix_exports_nothing(cloudctl: Cloudctl, world: RealWorld, words: tuple[str, ...]) -> None:
+    world.put("secrets/password", b"hunter2")
+    refused = cloudctl("export", *words)
+    assert (refused.status, refused.out) == (2, b"") and "--all" in refused.err
+    assert b"hunter2" in cloudctl("export", "--all", "--format", "yaml").out
 
 
 @pytest.mark.parametrize(
@@ -112,7 +127,7 @@ def test_a_name_that_suggests_another_format_gets_a_remark(
     network: Network, cloudctl: Cloudctl, tmp_path: Path, name: str, options: tuple[str, ...], advice: str | None
 ) -> None:
     network.serve(SERVER, *([] if options else [COUNT]), raw(200, LINES))
-    done = cloudctl("export", "--to", str(tmp_path / name), *options)
+    done = cloudctl("export", "--all", "--to", str(tmp_path / name), *options)
     assert done.status == 0
     assert done.err.endswith(f"{advice or '2 keys saved'}\n")
 
@@ -191,7 +206,7 @@ def written(count: int) -> Responder:
 
 def test_an_import_sends_whole_lines_in_several_requests(network: Network, cloudctl: Cloudctl, file: str) -> None:
     network.serve(SERVER, written(2), written(2))
-    done = cloudctl("import", file)
+    done = cloudctl("import", "--overwrite", file)
     assert (done.status, done.out, done.err) == (0, b"4 keys written\n", "")
     assert [seen.body for seen in network.seen] == [LINES, LINES]
 
@@ -199,7 +214,7 @@ def test_an_import_sends_whole_lines_in_several_requests(network: Network, cloud
 def test_an_import_reads_stdin(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(LINES.rstrip())))
     network.serve(SERVER, written(2))
-    assert cloudctl("import", "-", "-o", "json").out == b'{"written": 2}\n'
+    assert cloudctl("import", "--overwrite", "-", "-o", "json").out == b'{"written": 2}\n'
     assert network.seen[0].body == LINES
 
 
@@ -207,7 +222,7 @@ def test_a_part_of_an_import_is_sent_again_until_a_node_has_written_it(
     network: Network, cloudctl: Cloudctl, file: str
 ) -> None:
     network.serve(SERVER, written(2), NO_LEADER, problem(504, "outcome_unknown"), written(2))
-    assert cloudctl("import", file).out == b"4 keys written\n"
+    assert cloudctl("import", "--overwrite", file).out == b"4 keys written\n"
     assert [seen.body for seen in network.seen] == [LINES] * 4
     first, *attempts = (seen.headers["idempotency-key"] for seen in network.seen)
     assert len(set(attempts)) == 1 and first not in attempts, "a node must recognise a retry, and only a retry"
@@ -218,14 +233,14 @@ def test_an_import_exits_as_unavailable_only_if_it_has_written_nothing(
     network: Network, cloudctl: Cloudctl, file: str, parts: int, status: int
 ) -> None:
     network.serve(SERVER, *[written(2)] * parts, always=NO_LEADER)
-    assert cloudctl("import", file, "--timeout", "1s").status == status
+    assert cloudctl("import", "--overwrite", file, "--timeout", "1s").status == status
 
 
 def test_the_error_for_an_invalid_line_has_its_number_in_the_file(
     network: Network, cloudctl: Cloudctl, file: str
 ) -> None:
     network.serve(SERVER, written(2), problem(400, "bad_line", "no key", line=2, written=1))
-    done = cloudctl("import", file)
+    done = cloudctl("import", "--overwrite", file)
     assert (done.status, done.out) == (1, b"")
     assert done.err == "Keys written before this error: at least 3.\ncloudctl: Line 4: no key\n"
 
@@ -235,7 +250,7 @@ def test_an_import_stops_when_the_lock_under_which_it_runs_is_lost(
 ) -> None:
     network.serve(SERVER, written(2), problem(412, "fence_lost", "The lock 'l' is not held.", written=1))
     monkeypatch.setenv("CLOUDCTL_FENCE", "l:7")
-    done = cloudctl("import", file)
+    done = cloudctl("import", "--overwrite", file)
     assert (done.status, done.err) == (
         4,
         "Keys written before this error: at least 3.\ncloudctl: The lock 'l' is not held.\n",
@@ -248,7 +263,7 @@ def test_progress_is_shown_on_a_terminal(
 ) -> None:
     monkeypatch.setattr("sys.stderr", terminal)
     network.serve(SERVER, written(2), written(2), COUNT, raw(200, LINES))
-    assert cloudctl("import", file).status == 0
+    assert cloudctl("import", "--overwrite", file).status == 0
     assert "importing" in terminal.getvalue()
     assert cloudctl("export").out == LINES
     assert "exporting" in terminal.getvalue()

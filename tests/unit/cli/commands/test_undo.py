@@ -217,10 +217,10 @@ def test_a_partial_undo_names_a_key_that_is_locked_during_the_question(cloudctl,
     [
         ("undo app/ --at {} --yes", 3),
         ("undo app --at {} --yes", 3),
-        ("history app/", 3),
+        ("history app", 3),
         ("get app/", 3),
         ("get app --at {}", 3),
-        ("delete app/", 0),
+        ("delete app", 0),
     ],
 )
 def test_a_folder_instead_of_a_key_gets_a_command_that_works(cloudctl, world, arguments, status):

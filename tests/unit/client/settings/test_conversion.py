@@ -71,7 +71,7 @@ VALID = [
     (dict[str, Any], {'{"a/b":{"c__d":"1"}}': {"a/b": {"c__d": "1"}}}),
     (date, {"2027-01-03": date(2027, 1, 3)}),
     (datetime, {"2027-01-03 10:00:00Z": datetime(2027, 1, 3, 10, tzinfo=UTC)}),
-    (timedelta, dict.fromkeys(("90", "1m30s", "0:01:30", "PT90S"), timedelta(seconds=90))),
+    (timedelta, dict.fromkeys(("90", "1m30s", "1M30S", "0:01:30", "PT90S"), timedelta(seconds=90))),
     (IPv4Address, {"10.0.0.1": IPv4Address("10.0.0.1")}),
     (re.Pattern[str], {"a+": re.compile(r"a+")}),
     (NewType("Port", int), {"1": 1}),

@@ -36,7 +36,7 @@ def test_the_prefix_is_required(world, node, query):
 
 def test_an_error_after_some_commands_has_the_number_of_deleted_keys(scripted):
     scripted.leader.script += [succeed(DeletePrefixDone(9, 10_000, more=True)), ProposalLost(None)]
-    response = scripted.ask("DELETE", "/kv?prefix=a")
+    response = scripted.ask("DELETE", "/kv?prefix=a/")
     assert (response.problem, response.json["deleted"]) == ("proposal_lost", 10_000)
 
 

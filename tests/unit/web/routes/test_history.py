@@ -165,8 +165,8 @@ def test_rules_are_set_listed_and_removed(world, node):
     def change(method, query):
         return world.ask(method, f"/history-rules?forward&{query}", node=node).json["changed"]
 
-    assert change("PUT", "prefix=logs/&versions=0") and change("PUT", "prefix=&age=1h")
-    assert not change("PUT", "prefix=&age=1h")
+    assert change("PUT", "prefix=logs/&versions=0") and change("PUT", "prefix=&all&age=1h")
+    assert not change("PUT", "prefix=&all&age=1h")
     for key in ("logs/a", "logs/a", "app/a", "app/a"):
         world.put(key)
     assert versions(world, "/history", "key") == [("app/a",), ("app/a",), ("logs/a",)]

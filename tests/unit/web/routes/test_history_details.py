@@ -58,12 +58,12 @@ def test_each_version_can_have_the_value_that_it_replaced(world):
     assert (changed["previous_value_base64"], created["previous_kind"]) == ("/w==", "absent")
     short = world.ask("GET", "/history/k?previous&keys_only").json["versions"][0]
     assert (short["previous_size_bytes"], "previous_value" in short) == (3, False)
-    world.ask("PUT", "/history-rules?prefix=&versions=1")
+    world.ask("PUT", "/history-rules?prefix=&all&versions=1")
     assert world.ask("GET", "/history/k?previous").json["versions"][-1]["previous_kind"] == "unknown"
 
 
 def test_the_first_page_says_which_keys_have_lost_versions(world):
-    world.ask("PUT", "/history-rules?prefix=&versions=1")
+    world.ask("PUT", "/history-rules?prefix=&all&versions=1")
     world.put("whole")
     revisions = [world.put("cut", value) for value in (b"1", b"2", b"3")]
     first = world.ask("GET", "/history?limit=1").json
@@ -74,7 +74,7 @@ def test_the_first_page_says_which_keys_have_lost_versions(world):
 
 
 def test_a_cluster_without_a_rule_says_that_it_keeps_no_history(world):
-    world.ask("DELETE", "/history-rules?prefix=")
+    world.ask("DELETE", "/history-rules?prefix=&all")
     first = world.put("k", b"1")
     world.put("k", b"2")
     assert world.ask("GET", "/history/k").json["keeps_history"] is False

@@ -87,7 +87,7 @@ def test_a_key_that_changes_between_the_plan_and_the_write_is_left_out_too(world
 
 
 def test_a_moment_that_is_not_kept_names_the_earliest_that_is(world):
-    world.ask("PUT", "/history-rules?prefix=&versions=1")
+    world.ask("PUT", "/history-rules?prefix=&all&versions=1")
     revisions = [world.put("app/k", value) for value in (b"1", b"2", b"3")]
     kept = world.ask("GET", "/history/app/k").json["versions"][-1]
     refusals = [undo(world, f"{form}&at={revisions[0]}") for form in ("key=app/k", "prefix=app/")]

@@ -32,12 +32,12 @@ def revoke(world, name="app", node="leader"):
 
 
 def test_a_token_is_created_listed_and_revoked(world, node):
-    body = {"name": "app", "read_only": True, "prefixes": ["a/", "ключ", "a/"], "ttl": "1h"}
+    body = {"name": "app", "read_only": True, "prefixes": ["a/", "ключ/", "a/"], "ttl": "1h"}
     response = world.ask("POST", "/tokens", BEARER | JSON, json.dumps(body).encode(), node=node)
     created = response.json
     secret = created.pop("token")
     assert response["Cache-Control"] == "no-store"
-    assert (created["prefixes"], created["read_only"], created["expires_in"]) == (["a/", "ключ"], True, "3600s")
+    assert (created["prefixes"], created["read_only"], created["expires_in"]) == (["a/", "ключ/"], True, "3600s")
     (listed,) = world.ask("GET", "/tokens", BEARER, node=node).json["tokens"]
     assert listed == created | {"expires_in": listed["expires_in"]}
     assert secret.encode() not in repr(list(world.node().store.tokens)).encode()

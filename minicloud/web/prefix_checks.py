@@ -1,0 +1,47 @@
+"""Applies the rule of :mod:`minicloud.common.prefixes` to a request."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Any
+
+from minicloud.common.prefixes import folder_of, is_open_ended, neighbour_problem, open_end_problem
+from minicloud.http.problems import Code
+from minicloud.kv.ranges import KeyRange, end_of_prefix
+from minicloud.kv.store import Store
+from minicloud.web.options import FLAG, option
+
+_OPTION = "raw_prefix, or --raw-prefix in cloudctl (upgrade a cloudctl that lacks it)"
+
+
+def raw_prefix_option() -> Any:
+    """Declare the parameter ``raw_prefix``."""
+    return option(FLAG, "Accept a prefix such as `shop`, although it also matches `shopping/`.", default=False)
+
+
+def check_neighbours(store: Store, prefix: str, *, with_deleted: bool) -> None:
+    """Raise Problem (400) if the prefix matches a key outside its folder.
+
+    ``with_deleted``: a deleted key counts, too, if it still has a history.
+    """
+    if is_open_ended(prefix) and (problem := neighbour_problem(prefix, _probe(store, prefix, with_deleted), _OPTION)):
+        raise Code.BAD_PARAMETER(problem)
+
+
+def _probe(store: Store, prefix: str, with_deleted: bool) -> Iterator[str]:
+    """Yield a few keys that include a neighbour if there is one, however large the folder is.
+
+    A neighbour sorts either between the key ``prefix`` and the folder, or behind the folder.
+    """
+    for keys in (KeyRange(prefix, after=prefix), KeyRange(prefix, start=end_of_prefix(folder_of(prefix)) or "")):
+        yield from (key for key, _ in islice(store.items(keys), 1))
+        if with_deleted:
+            yield from (key for key, _ in islice(store.history.items(keys), 1))
+
+
+def check_ends(prefixes: Iterable[str]) -> None:
+    """Raise Problem (400) if a prefix of a token or a history rule is open-ended."""
+    for prefix in prefixes:
+        if problem := open_end_problem(prefix, _OPTION):
+            raise Code.BAD_PARAMETER(problem)

@@ -1,0 +1,44 @@
+"""What the client sends, so that no node takes a prefix or a rule for more than was meant."""
+
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+
+from tests.support.scripted_servers import document
+
+SERVER = "127.0.0.1:9001"
+RULES = [{"prefix": "shop/", "versions": 100, "age": "3600s"}]
+
+
+@pytest.fixture
+def sent(network):
+    """Returns the parameters of the last request that a call sends."""
+    answer = {"rules": RULES, "history_bytes": 0, "max_history_bytes": 1, "changed": True, "deleted": 0, "revision": 1}
+    network.serve(SERVER, always=document(answer))
+
+    def sent(call):
+        network.result(call(network.client(SERVER)))
+        return {name: value for name, (value,) in parse_qs(urlsplit(network.seen[-1].uri).query, True).items()}
+
+    return sent
+
+
+def test_a_node_that_cannot_check_a_prefix_gets_a_parameter_that_it_refuses(sent):
+    assert sent(lambda kv: kv.delete_prefix("shop"))["raw_prefix"] == "false"
+    assert sent(lambda kv: kv.delete_prefix("shop", raw_prefix=True))["raw_prefix"] == ""
+    assert "raw_prefix" not in sent(lambda kv: kv.delete_prefix("shop/", raw_prefix=True))
+    assert sent(lambda kv: kv.forget(prefix="shop", raw_prefix=True))["raw_prefix"] == ""
+    assert sent(lambda kv: kv.remove_history_rule(""))["all"] == "false"
+    assert "all" not in sent(lambda kv: kv.remove_history_rule("shop/"))
+
+
+def test_a_rule_is_sent_with_both_limits(sent):
+    longer = sent(lambda kv: kv.set_history_rule("shop/", age=7200))
+    more = sent(lambda kv: kv.set_history_rule("shop/", versions=200))
+    assert [(each["versions"], each["age"]) for each in (longer, more)] == [("100", "7200s"), ("200", "3600s")]
+
+
+@pytest.mark.parametrize("arguments", [{"age": "6m"}, {"age": "6M"}, {"age": "30"}, {"versions": 1, "all": True}])
+def test_an_unclear_rule_is_refused(sent, arguments):
+    with pytest.raises(ValueError, match=r"180d|empty prefix"):
+        sent(lambda kv: kv.set_history_rule("shop/", **arguments))
