@@ -77,7 +77,9 @@ def test_both_agree_on_mixtures_of_the_examples() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("piece", ["a", " ", ",pwd=", ";pwd={", '"pwd":[', r":\/\/a:", "-----BEGIN PRIVATE KEY-----"])
+@pytest.mark.parametrize(
+    "piece", ["a", " ", ",pwd=", ";pwd={", '"pwd":[', r":\/\/a:", "-----BEGIN PRIVATE KEY-----", "eyJ-", "key=value="]
+)
 def test_a_megabyte_of_unfinished_secrets_does_not_hang(piece: str) -> None:
     text = piece * (2**20 // len(piece)) + "\npassword=hunter2"
     assert secrets_in("setting", text)[-1].end == len(text)
