@@ -19,7 +19,6 @@ from minicloud.parsing.text import has_stray_space
 KeyFilter: TypeAlias = Callable[[str], bool]
 """Returns whether a key of the file will be written. Other keys get no warning."""
 
-_CAPITALIZED_BOOLEANS = ("False", "FALSE", "True", "TRUE")
 _QUOTE_IT = "put the value in quotes"
 
 
@@ -33,24 +32,8 @@ class _Value(NamedTuple):
 
 def in_yaml(root: yaml.Node | None, is_written: KeyFilter) -> list[str]:
     """Return the warnings for a parsed YAML document, which may hold settings or entries."""
-    with_space = set()
-    with_boolean = set()
-    for key, node, is_in_list in _unquoted_values(root):
-        if not is_written(key):
-            continue
-        if has_stray_space(node.value):
-            with_space.add(key)
-        if is_in_list and node.value in _CAPITALIZED_BOOLEANS and node.tag.endswith(":bool"):
-            with_boolean.add(key)
-    warnings = []
-    if with_space:
-        warnings.append(_space_warning(sorted(with_space), _QUOTE_IT))
-    if with_boolean:
-        warnings.append(
-            f"In the list of {named_keys(sorted(with_boolean))}, a capitalized True or False is stored as JSON text, "
-            "which programs take for true. Write a boolean in lower case, and put a text in quotes."
-        )
-    return warnings
+    keys = {key for key, node, _ in _unquoted_values(root) if is_written(key) and has_stray_space(node.value)}
+    return [_space_warning(sorted(keys), _QUOTE_IT)] if keys else []
 
 
 def in_assignments(assignments: Iterable[Assignment], file_format: str, is_written: KeyFilter) -> list[str]:

@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.common.keys import key_problem
 from minicloud.parsing import entries, env_text, json_text, text, yaml_text
-from minicloud.parsing.text import BadInput, GarbledText, Recoder, TextFile
+from minicloud.parsing.text import BadInput, Recoder, TextFile, UnknownEncoding
 from tests.support.saved_files import powershell, random_text
 
 
@@ -19,7 +19,7 @@ def test_text_is_the_same_in_any_encoding_and_in_pieces_of_any_size(monkeypatch)
     for _ in range(300):
         lines = ["ab", *(random_text(random, "a {é\u0a0d\u2028😀") for _ in range(random.randint(0, 5))), "z"]
         ending, encoding = random.choice(("\n", "\r\n", "\r")), random.choice(("8", "16-le", "16-be", "32-le"))
-        mark = "\ufeff" if encoding == "32-le" or random.random() < 0.5 else ""
+        mark = "\ufeff" if encoding != "8" or random.random() < 0.5 else ""
         data = (mark + ending.join(lines) + random.choice(("", ending))).encode(f"utf-{encoding}")
         monkeypatch.setattr(text, "PIECE_BYTES", random.randint(1, 20))
         assert [line.decode() for _, line in TextFile(BytesIO(data)).lines()] == lines, data
@@ -54,26 +54,22 @@ def test_clean_text_passes_without_a_copy():
     assert Recoder().add(piece) is piece
 
 
-@pytest.mark.parametrize("code_page", ["cp437", "cp850", "cp1252", "cp866", "cp852"])
-@pytest.mark.parametrize("words", ["Größe café", "5 €", "日本語", "привет", "CAFÉ", "ORAȘ", "Bəli", "10Ω", "שלום"])
-def test_text_that_a_console_has_garbled_is_noticed(code_page, words):
-    garbled = "".join(bytes([byte]).decode(code_page, "ignore") or chr(byte) for byte in words.encode())
-    with pytest.raises(GarbledText, match="line 2: PowerShell"):
-        TextFile(BytesIO(powershell(f"a\n{garbled}\n"))).text()
-    assert TextFile(BytesIO(powershell(garbled)), "utf-16").text() == garbled + "\n"
-    assert TextFile(BytesIO(garbled.encode())).text() == garbled + "\n", "PowerShell did not save this"
-
-
-@pytest.mark.parametrize(
-    "words", ["Größe café", "Füße", "AÇÃO", "věž", "так", "日本語", "├── a", "5 €", "20 °C", "Ελλάδα"]
-)
-def test_real_text_is_not_taken_for_garbled(words):
+@pytest.mark.parametrize("words", ["Größe café", "caf├⌐", "cafÃ©", "日本語"])
+def test_text_is_taken_as_it_is_even_if_it_looks_garbled(words):
     assert TextFile(BytesIO(powershell(words))).text() == words + "\n"
 
 
-@pytest.mark.parametrize("words", ["Íñigo", "Úžas", "NESCAFÉ® Gold", "JOSÉ\u2019S", "so groß…", "CAFÉ\xa0: 2"])
-def test_real_words_that_are_valid_utf8_in_a_code_page_are_accepted(words):
-    assert TextFile(BytesIO(f"{words}\r\n".encode())).text() == words + "\n"
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "cp1252", "cp850"])
+def test_another_encoding_is_not_guessed(encoding):
+    data = "a=café\n".encode(encoding)
+    with pytest.raises(UnknownEncoding, match="line 1: "):
+        TextFile(BytesIO(data)).text()
+    assert TextFile(BytesIO(data), encoding).text() == "a=café\n"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-32"])
+def test_a_byte_order_mark_overrides_the_named_encoding(encoding):
+    assert TextFile(BytesIO("café\n".encode(encoding)), "cp1252").text() == "café\n"
 
 
 def test_an_entry_has_the_same_meaning_for_the_fast_and_the_slow_parser_and_for_the_store():
@@ -100,7 +96,7 @@ def test_a_quoted_value_in_an_env_file_is_read_back():
     random = Random(3)
     for _ in range(200):
         value = random_text(random, 'x #="\\$\n\té')
-        escaped = value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+        escaped = value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("$", "\\$")
         written = f"# comment\nexport A = \"{escaped}\" # comment\n\nB='{value}'\nC=x#y # z\n"
         last = 5 + value.count("\n")
         found = [(each.line, each.name, each.value) for each in env_text.assignments(written)]
@@ -127,6 +123,12 @@ def test_damaged_input_raises_nothing_but_bad_input(read, sample):
         start = random.randrange(len(sample))
         with suppress(BadInput):
             read(sample[:start] + random_text(random)[:3] + sample[start + random.randint(0, 4) :])
+
+
+@pytest.mark.parametrize("parse", [json_text.parse, yaml_text.parse], ids=["transaction", "config"])
+def test_a_fence_of_markdown_is_named(parse):
+    with pytest.raises(BadInput, match=r"line 1\b.*Markdown"):
+        parse('```json\n{"a": 1}\n```\n')
 
 
 def test_a_long_line_reaches_the_slow_parser_only_if_it_is_flat():

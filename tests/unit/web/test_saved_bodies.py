@@ -3,12 +3,14 @@
 import pytest
 
 from minicloud.kv.commands import MAX_OPERATIONS
+from tests.support.download import Download
 from tests.support.saved_files import SAVED, powershell
 from tests.unit.web.backups import download
 
 pytestmark = pytest.mark.medium
 
 JSON, NDJSON = {"Content-Type": "application/json"}, {"Content-Type": "application/x-ndjson"}
+AS_LINES = {"Accept": "application/x-ndjson"}
 LINES = '{"key":"a","value":"Größe"}\n{"key":"b","value":1.10,"ttl":30}\n'
 TRANSACTION = '{"then":[{"put":{"key":"a","value":"Größe"}},\n{"put":{"key":"b","value":1.10,"ttl":30}}]}\n'
 
@@ -23,24 +25,46 @@ def assert_written_then_delete(world):
 @pytest.mark.parametrize(
     ("path", "headers", "text"), [("/txn", JSON, TRANSACTION), ("/kv", NDJSON, LINES)], ids=["txn", "import"]
 )
-def test_a_saved_body_has_the_same_result_unless_it_is_garbled(world, path, headers, text):
+def test_a_saved_body_has_the_same_result(world, path, headers, text):
     for how, save in SAVED.items():
         assert world.ask("POST", path, headers, save(text)).code == 200, how
         assert_written_then_delete(world)
-    garbled = world.ask("POST", path, headers, powershell(text, "cp437"))
-    assert (garbled.code, world.value("a")) == (400, None)
-    assert "PowerShell" in garbled.json["detail"]
+    unmarked = world.ask("POST", path, headers, text.encode("utf-16-le"))
+    assert (unmarked.code, world.value("a")) == (400, None)
+    assert "UTF-8" in unmarked.json["detail"]
 
 
-def test_a_saved_backup_is_restored_unless_it_is_garbled(world):
+def test_a_saved_backup_is_restored(world):
     world.ask("POST", "/kv", NDJSON, LINES.encode())
     backup = download(world).decode()
     for how, save in SAVED.items():
         assert world.ask("POST", "/raft/restore", NDJSON, save(backup)).code == 200, how
         assert_written_then_delete(world)
-    garbled = world.ask("POST", "/raft/restore", NDJSON, powershell(f"\n\n{backup}", "cp437"))
-    assert (garbled.problem, garbled.json["line"], world.value("a")) == ("bad_backup", 6, None)
-    assert "PowerShell" in garbled.json["detail"]
+    changed = world.ask("POST", "/raft/restore", NDJSON, powershell(f"\n\n{backup}".replace("1.10", "1.11")))
+    assert (changed.problem, changed.json["line"], world.value("a")) == ("bad_backup", 6, None)
+    assert "PowerShell" in changed.json["detail"]
+
+
+@pytest.mark.parametrize("code_page", ["cp850", "cp932"])
+@pytest.mark.parametrize(
+    ("source", "target"), [("/kv", "/kv"), ("/raft/backup", "/raft/restore")], ids=["export", "backup"]
+)
+def test_an_export_and_a_backup_survive_any_code_page(world, source, target, code_page):
+    value = 'Größe 東京 🙂 "\\n\\\\"\n\x7f\0\\'.encode()
+    world.ask("PUT", "/kv/gr%C3%B6%C3%9Fe", body=value)
+    saved = Download(world, "", "leader", AS_LINES, path=source).body()
+    assert saved.isascii()
+    world.ask("DELETE", "/kv/gr%C3%B6%C3%9Fe")
+    assert world.ask("POST", target, NDJSON, powershell(saved.decode(), code_page)).code == 200
+    assert world.value("größe") == value
+
+
+def test_names_outside_the_values_are_ascii_too(world):
+    world.ask("PUT", "/kv/%C3%A9/a", body=b"1")
+    assert world.ask("PUT", "/history-rules?prefix=%C3%A9/&versions=1").code == 200
+    for path, query in (("/kv", "?keys_only"), ("/raft/backup", "?all")):
+        saved = Download(world, query, "leader", AS_LINES, path=path).body()
+        assert saved.isascii() and rb"\u00e9/" in saved.splitlines()[0]
 
 
 @pytest.mark.parametrize(

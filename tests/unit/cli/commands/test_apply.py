@@ -263,5 +263,5 @@ def test_a_merge_warns_of_a_new_key_that_is_an_item_of_a_list(cloudctl, world, m
 
 
 def test_apply_warns_only_of_the_values_that_it_takes(cloudctl, world, monkeypatch):
-    messages = merge(cloudctl, monkeypatch, "a/x: [True]\nb/x: [True]", "--only", "a/").err
-    assert "Warning: In the list of 'a/x', a capitalized" in messages
+    messages = merge(cloudctl, monkeypatch, "a/x: 1\xa0\nb/x: 1\xa0", "--only", "a/").err
+    assert "Warning: The value of 'a/x' has a no-break space" in messages

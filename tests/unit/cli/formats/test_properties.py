@@ -59,6 +59,32 @@ def test_an_error_names_the_line_but_not_the_value(line: str, message: str) -> N
     assert "secr" not in str(raised.value)
 
 
+PEM = ["-----BEGIN PRIVATE KEY-----", "U2Fs" * 16, "dGVkXw==", "-----END PRIVATE KEY-----"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "key=" + "\n".join(PEM),
+        "key=\n" + "\n".join(PEM),
+        "key=" + "\\n\n".join(PEM),
+        'key="' + "\n  ".join(PEM) + '"',
+        "U2Fs" * 16 + "\r\ndGVkXw==\r\n",
+        "AQIC" * 50 + "Aaw=",
+    ],
+    ids=["pasted", "in the next line", "not continued", "quoted", "encrypted", "encrypted in one line"],
+)
+def test_the_lines_of_a_key_do_not_become_names(text: str) -> None:
+    with pytest.raises(BadInput, match="a part of a key") as raised:
+        read(text, "properties")
+    assert "U2Fs" not in str(raised.value)
+
+
+def test_a_key_with_continued_lines_is_one_value() -> None:
+    text = "key=" + "\\n\\\n".join(PEM) + f"\nheader={PEM[0]}\nsecret={PEM[1]}\nverbose\nproxy=\n"
+    assert read(text) == {"key": "\n".join(PEM), "header": PEM[0], "secret": PEM[1], "verbose": "", "proxy": ""}
+
+
 def test_the_format_overrides_the_name() -> None:
     assert read('a="b" #c', "env") == {"a": "b"}
     with pytest.raises(BadInput, match="looks like JSON"):
@@ -117,8 +143,6 @@ def warnings_of(text: str, name: str, chosen: str | None = None) -> str:
         "$ANSIBLE_VAULT;1.2;AES256;prod\n6231\n",
         "version https://git-lfs.github.com/spec/v1\noid sha256:ab\nsize 7\n",
         "upstream connect error, reason: overflow",
-        "U2Fs" * 16 + "\r\ndGVkXw==\r\n",
-        "AQIC" * 50 + "Aaw=",
         "# a=1\n! b: 2\nnull\n",
         "a b\\\nc=d\n",
         "a\\=b c\n",

@@ -8,6 +8,7 @@ from io import BytesIO, StringIO
 from itertools import product
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import click
 import pytest
@@ -63,6 +64,8 @@ def test_random_keys_are_read_as_they_were(form: str) -> None:
     for _ in range(200):
         values = {random_text(random, NAMES): random_text(random, TEXTS + SPECIAL).encode() for _ in range(4)}
         assert as_apply_reads(dump(form, settings(values))) == values
+        escaped = dump(form, settings(values), in_ascii=True)
+        assert (escaped.isascii(), as_apply_reads(escaped)) == (True, values)
 
 
 @pytest.mark.parametrize("form", ["yaml", "json"])
@@ -149,9 +152,50 @@ def test_yaml_of_any_version_reads_text_as_text() -> None:
     assert "\n1.2.3: 1.2.3\n" in written
 
 
+@pytest.mark.parametrize("text", ["80,443", "1,000.5", "0x1,F", "08:30", "0:30:15.5", ":8080", "nO", "nULL", ".iNf"])
+def test_what_ruby_would_not_read_as_text_is_quoted(text: str) -> None:
+    assert dump("yaml", settings({text: text.encode()})).decode() == f"---\n'{text}': '{text}'\n"
+
+
+@pytest.mark.parametrize("form", ["yaml", "json"])
+def test_true_and_false_are_booleans(form: str) -> None:
+    values = {"key": b"false", "value": b"False", "revision": b"true", "true": b"no"}
+    content = dump(form, settings(values))
+    assert YAML(typ="safe").load(content) == {"key": False, "value": "False", "revision": True, "true": "no"}
+    assert as_apply_reads(content) == values
+
+
+def test_an_empty_variable_below_a_secret_is_read_as_it_was() -> None:
+    values = {"SECRET": b"aB1" * 16, "KEY": b"", "apiKeys": b""}
+    assert as_apply_reads(dump("env", settings(values))) == values
+
+
 def serve(network: Network, *lines: dict[str, object]) -> None:
     body = "".join(f"{json.dumps(line | {'revision': 4})}\n" for line in lines)
     network.serve(SERVER, always=raw(200, body.encode(), content_type="application/x-ndjson"))
+
+
+@pytest.mark.parametrize("form", ["yaml", "json"])
+def test_a_pipe_gets_ascii_and_a_file_stays_readable(network, cloudctl, tmp_path: Path, form: str) -> None:
+    serve(network, {"key": "app/größe", "value": "東京 🙂\n€\n"})
+    piped = cloudctl("export", "app/", "--format", form).out
+    assert (piped.isascii(), as_apply_reads(piped)) == (True, {"größe": "東京 🙂\n€\n".encode()})
+    cloudctl("export", "app/", "--format", form, "--to", str(tmp_path / "out"))
+    assert "東京 🙂".encode() in (tmp_path / "out").read_bytes()
+
+
+def test_on_windows_a_pipe_gets_an_env_file_only_in_ascii(network, cloudctl, monkeypatch, tmp_path: Path) -> None:
+    as_env = ("export", "app/", "--format", "env")
+    serve(network, {"key": "app/A", "value": "1"}, {"key": "app/B", "value": "café"})
+    monkeypatch.setattr("minicloud.cli.commands.export.sys", SimpleNamespace(platform="linux"))
+    assert cloudctl(*as_env).out == "A=1\nB='café'\n".encode()
+    monkeypatch.setattr("minicloud.cli.commands.export.sys", SimpleNamespace(platform="win32"))
+    refused = cloudctl(*as_env)
+    assert (refused.status, refused.out) == (1, b"")
+    assert "'app/B'" in refused.err and "--to" in refused.err and "caf" not in refused.err
+    assert cloudctl(*as_env, "--to", str(tmp_path / "out")).status == 0
+    serve(network, {"key": "app/A", "value": "1"})
+    assert cloudctl(*as_env).out == b"A=1\n"
 
 
 def test_the_keys_are_relative_and_those_that_expire_are_left_out(network: Network, cloudctl: Cloudctl) -> None:

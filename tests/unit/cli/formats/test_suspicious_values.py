@@ -15,14 +15,6 @@ def read(form, text, space="\xa0"):
     return values, file.warnings
 
 
-@pytest.mark.parametrize("word", ["False", "FALSE", "True", "TRUE"])
-def test_a_capitalized_boolean_in_a_list_is_stored_as_text_with_a_warning(word):
-    values, (warning,) = read("yaml", f"plain: &word {word}\na:\n  users:\n    - admin: {word}\nb: [[*word]]")
-    assert values == {"plain": word, "a/users": f'[{{"admin":"{word}"}}]', "b": f'[["{word}"]]'}
-    assert "of 'a/users', 'b', a capitalized" in warning
-    assert "lower case" in warning and "quotes" in warning
-
-
 @pytest.mark.parametrize(
     ("form", "text", "stored"),
     [
@@ -48,7 +40,6 @@ def test_a_stray_no_break_space_is_stored_with_a_warning(form, text, stored):
 @pytest.mark.parametrize(
     ("form", "text"),
     [
-        ("yaml", "a: False\nb: ['False', !!str True, no, false, {True: 1}]"),
         ("yaml", "a: '1_'\nb: 5_432\nc: |-\n  1_\nd: 1 # one_"),
         ("yaml", "<<: {a: [False], b: 1_}\na: []\nb: 1"),
         ("env", "a='1_'\nb=\"_1\"\nc=5_432\nd=1 # one_\ne=1_\ne=1"),
@@ -59,7 +50,7 @@ def test_what_is_deliberate_or_not_stored_gets_no_warning(form, text):
     assert read(form, text)[1] == []
 
 
-@pytest.mark.parametrize("text", ["a/x: [True]\nb/x: [True]", "a/x=1\xa0\nb/x=1\xa0"])
+@pytest.mark.parametrize("text", ["a/x: 1\xa0\nb/x: 1\xa0", "a/x=1\xa0\nb/x=1\xa0"])
 def test_an_import_warns_only_of_the_keys_that_it_takes(cloudctl, monkeypatch, text):
     pipe_in(monkeypatch, text.encode())
     messages = cloudctl("import", "-", "--only", "a/", "--dry-run").err

@@ -71,7 +71,7 @@ def test_no_request_of_an_import_exceeds_the_default_limit_of_nginx(network: Net
         (LINE * 2 + b"x" * 60 + b"\n" + LINE, [LINE * 2, b"x" * 60 + b"\n", LINE]),
         (LINE + b"x" * 60, [LINE, b"x" * 60]),
         (b"x" * 60 + b"\n", [b"x" * 60 + b"\n"]),
-        (BOM_UTF8 + LINE * 3, [BOM_UTF8 + LINE * 2, BOM_UTF8 + LINE]),
+        (BOM_UTF8 + LINE * 3, [BOM_UTF8 + LINE, LINE * 2]),
         ((LINE * 3).decode().encode("utf-16"), [(LINE * 3).decode().encode("utf-16")]),
     ],
     ids=["empty", "long line", "no last newline", "only a long line", "byte order mark", "UTF-16"],
