@@ -4,60 +4,29 @@ from __future__ import annotations
 
 import itertools
 import json
+from typing import Any
 
 import pytest
 import pytest_twisted
 
-from minicloud.parsing.env_text import assignments
+from minicloud.parsing.env_text import in_any_dialect
+from minicloud.parsing.text import BadInput
 from tests.dashboard.support.browser import CTRL, Browser, Page
 from tests.dashboard.support.fake_nodes import FakeNodes
 from tests.dashboard.support.folder_page import FolderPage
 from tests.dashboard.support.pairs_page import apply, open_keys, values_in
 from tests.dashboard.support.real_node import MARKUP, send
 from tests.support.cluster import Node
+from tests.support.env_examples import ACCEPTED, REFUSED
 
 pytestmark = pytest.mark.takes_turns
 
 SECRET = "plum-Tree-4711"
 SHOP = {"LEVEL": "info", "POOL": "10", "db/host": "db1", "db/port": "5432", "x.y": "1", "x-y": "2"}
 
-SIMPLE = {
-    "A=1": "1",
-    "A=": "",
-    "export A=1": "1",
-    "  A \t=  two words \t": "two words",
-    "A=' kept '": " kept ",
-    'A = "it\'s" ': "it's",
-    "A=5'6\"": "5'6\"",
-    "A=b=c==": "b=c==",
-    "\ufeffA=grün": "grün",
-    r"A=C:\logs\new": r"C:\logs\new",
-    r"A=\\server\share": r"\\server\share",
-    "A=C:\\logs\\\n": "C:\\logs\\",
-    r"A='C:\my logs\new'": r"C:\my logs\new",
-    "A='pa$$w#rd'": "pa$$w#rd",
-}
-NOT_SIMPLE = [
-    "A",
-    "A: 1",
-    "=1",
-    "A B=1",
-    "A=$B",
-    'A="$B"',
-    "A='${B}'",
-    r'A="C:\t"',
-    r"A='\\server'",
-    r"A='C:\logs\'",
-    "A=1 \\\nB=2",
-    "A=1,\\\n  B=2",
-    "A=1 # c",
-    "A=#f00",
-    "A='1",
-    "A='1'2",
-    'A="1\n2"',
-]
 BEGINNINGS = ["A", "export  a.b/c-d", "export", "größe_1", "\xa0A", "A\xa0", "# A", "A\u0301", ""]
 PIECES = ["", "v", " ", "\t", "'", '"', "=", "\\", "$", "#", "\xa0", "\x0c", "\x85", "\u2028", "\n", "\nB="]
+PIECES += ["${A}", "${B:-", "}", "n", "C:", "aB1" * 16, "\nQUI="]
 
 
 @pytest.fixture
@@ -67,14 +36,14 @@ def node(shared_node: Node) -> Node:
     return shared_node
 
 
-async def parse_all(page: Page, texts: list[str]) -> list[list[list[object]] | None]:
-    """Return the line, name and value of each text's assignments, or None if the page refuses it."""
+async def parse_all(page: Page, texts: list[str]) -> list[Any]:
+    """Return the line, name and value of each text's assignments, or the message if the page refuses it."""
     return await page.evaluate(
         f"""import('/static/folder/env-lines.js').then(({{parseEnvLines, LineError}}) => {json.dumps(texts)}.map((text) => {{
             try {{
                 return parseEnvLines(text).map(({{line, name, value}}) => [line, name, value]);
             }} catch (error) {{
-                if (error instanceof LineError) return null;
+                if (error instanceof LineError) return error.message;
                 throw error;
             }}
         }}))"""
@@ -102,20 +71,33 @@ async def paste(page: Page, text: str) -> None:
 
 @pytest.mark.always
 @pytest_twisted.ensureDeferred
-async def test_whatever_the_page_takes_means_the_same_to_cloudctl(browser: Browser, nodes: FakeNodes) -> None:
+async def test_the_page_reads_the_examples_of_cloudctl(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
-    assert await parse_all(page, list(SIMPLE)) == [[[1, "A", value]] for value in SIMPLE.values()]
-    assert await parse_all(page, NOT_SIMPLE) == [None] * len(NOT_SIMPLE)
+    for accepted, parsed in zip(ACCEPTED, await parse_all(page, [each.text for each in ACCEPTED]), strict=True):
+        assert {name: value for _, name, value in parsed} == accepted.values, accepted.text
+    for refused, message in zip(REFUSED, await parse_all(page, [each.text for each in REFUSED]), strict=True):
+        assert message.startswith(f"line {refused.line} ") and refused.reason in message, refused.text
+        assert "plum" not in message
+
+
+def as_apply_reads(text: str) -> list[list[object]] | int:
+    """Return the line, name and value of each assignment, or the number of the line that is refused."""
+    try:
+        assignments, ambiguous_line = in_any_dialect(f"{text}\n")
+    except BadInput as error:
+        return error.line
+    return ambiguous_line or [[each.line, each.name, each.value] for each in assignments]
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_the_page_and_cloudctl_agree_on_mixtures(browser: Browser, nodes: FakeNodes) -> None:
+    page = await browser.open(nodes.url())
     texts = [f"{name}={''.join(value)}" for name in BEGINNINGS for value in itertools.product(PIECES, repeat=2)]
-    texts += [f"A={''.join(value)}" for value in itertools.product(PIECES, repeat=3)]
-    texts += [f"A='{''.join(value)}'" for value in itertools.product(PIECES, repeat=3)]
-    texts += SIMPLE
-    results = zip(texts, await parse_all(page, texts), strict=True)
-    taken = {text: parsed for text, parsed in results if parsed is not None}
-    assert len(taken) > 1000
-    for (text, parsed), like_dotenv in itertools.product(taken.items(), (False, True)):
-        expected = [[each.line, each.name, each.value] for each in assignments(text, like_dotenv=like_dotenv)]
-        assert parsed == expected, text
+    for quote in ("", "'", '"'):
+        texts += [f"A=1\nC={quote}{''.join(value)}{quote}" for value in itertools.product(PIECES, repeat=3)]
+    for text, parsed in zip(texts, await parse_all(page, texts), strict=True):
+        assert (int(parsed.split()[1]) if isinstance(parsed, str) else parsed) == as_apply_reads(text), text
 
 
 @pytest.mark.always
@@ -147,8 +129,10 @@ async def test_one_bad_line_stops_all_and_only_its_number_is_shown(node: Node, b
     await table.page.click("folder-add")
     before = await table.fields()
     for text, reason in {
-        f"LEVEL=debug\n\n{SECRET}": "line 3 is not a one-line NAME=value",
-        f"KEY={SECRET}$": "line 1 is not a one-line NAME=value",
+        f"LEVEL=debug\n\n{SECRET}": "line 3 is not valid: expected NAME=value",
+        f"KEY=${SECRET}": "line 1 is not valid: programs disagree about this $",
+        f"KEY={'aB1' * 20}\n{SECRET}==": "line 2 is not valid: this looks like a part of a value in base64",
+        f'KEY="{SECRET}\\r"': "line 1 has a control character",
         f"LEVEL=debug\nalive={SECRET}": "line 2 names a lock or an expiring key",
         f"LEVEL=debug\nX_Y={SECRET}": "line 2 could mean several rows",
         f"db/host=a\nDB_HOST={SECRET}": "line 2 means the same row",
@@ -156,7 +140,7 @@ async def test_one_bad_line_stops_all_and_only_its_number_is_shown(node: Node, b
     }.items():
         await paste(table.page, text)
         message = await table.keys.message(f"Nothing was pasted: {reason}", "folder-problem")
-        assert "cloudctl apply" in message
+        assert ("cloudctl apply" in message) == ("is not valid" not in reason)
         assert SECRET not in message
         assert await table.fields() == before
 
@@ -168,6 +152,15 @@ async def test_a_windows_path_and_a_quoted_password_are_saved_as_written(node: N
     await paste(table.page, "LOG_DIR=C:\\logs\\shop\r\nPW='pa$$w#rd'\r\n")
     await table.save()
     assert values_in(node, "shop/") == SHOP | {"LOG_DIR": r"C:\logs\shop", "PW": "pa$$w#rd"}
+
+
+@pytest_twisted.ensureDeferred
+async def test_comments_references_and_several_lines_are_saved_as_meant(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    await paste(table.page, 'WEB=web1 # the server\r\nBANNER="${WEB}\r\nis up"\r\n')
+    await table.save()
+    assert values_in(node, "shop/") == SHOP | {"WEB": "web1", "BANNER": "web1\nis up"}
 
 
 @pytest_twisted.ensureDeferred
