@@ -5,7 +5,6 @@
 - ``lifecycle`` and ``joining`` carry out that decision.
 - ``member_client`` sends their requests to the other members.
 - ``rebuilding`` replaces a damaged or copied data folder.
-- ``bootstrap_from`` fills a new cluster with the keys of a backup.
 - ``foreign_contacts`` and ``foreign_clusters`` track the other clusters in a split brain.
 - ``clone_detection`` detects that a data folder is an old copy or a clone.
 - ``only_voter`` detects a copy from the time when this node was the only voter.

@@ -95,8 +95,7 @@ FAILS: dict[str, Mistake] = {
     "no identity": all_of(ALONE, removing("data/identity.json")),
     "no term and vote": all_of(ALONE, removing("data/hard_state")),
     "no log": all_of(ALONE, removing("data/log")),
-    "no backup to begin with": all_of(removing("data"), setting(bootstrap_from="missing.ndjson")),
-    "a wrong file as that backup": all_of(removing("data"), setting(bootstrap_from="ca.pem")),
+    "a removed setting": setting(bootstrap_from="backup.ndjson"),
 }
 
 WARNS: dict[str, Mistake] = {
@@ -114,7 +113,6 @@ PASSES: dict[str, Mistake] = {
     "no mistake": lambda folder: None,
     "a link to the data": all_of(removing("data"), linking("data", "removed")),
     "data that the group may write": lambda folder: (folder / "data").chmod(0o770),
-    "a backup that is no longer needed": setting(bootstrap_from="missing.ndjson"),
 }
 
 

@@ -13,7 +13,7 @@ import pytest
 from tests.support.certificates import Authority
 from tests.support.cluster import NAMES, nodes_in
 from tests.support.plain_http import Connection, NoResponse, NotSent
-from tests.support.processes import CLOUDCTL, NODE, PYTHON_M_TWISTED, TOP, TWIST, TWISTD, begin, run
+from tests.support.processes import NODE, PYTHON_M_TWISTED, TOP, TWIST, TWISTD, begin, run
 
 
 @pytest.mark.takes_turns
@@ -67,21 +67,18 @@ def test_data_survives_a_restart(tmp_path: Path) -> None:
         assert "bootstrap is ignored: the data folder already belongs to cluster" in node.log
 
 
-def test_a_new_cluster_can_be_founded_from_a_backup(tmp_path: Path) -> None:
+def test_bootstrap_from_is_refused_and_only_a_new_node_is_told_to_restore(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
+        new = nodes.add("new", bootstrap_expect=1, bootstrap_from="backup.ndjson").start()
+        assert new.wait() == 1
+        assert "bootstrap_from: this setting was removed" in new.log
+        assert 'cloudctl restore "backup.ndjson"' in new.log
+
         old = nodes.add("old", bootstrap_expect=1).start().wait_ready()
-        revision = max(old.put(key, b"value") for key in "abc")
-        server = f"http://127.0.0.1:{old.http_port}"
-        assert run(tmp_path, CLOUDCTL, "backup", "backup.ndjson", MINICLOUD_SERVER=server).returncode == 0
         assert old.end() == 0
-        first = nodes.add("new1", bootstrap_expect=1).start(MINICLOUD_BOOTSTRAP_FROM="backup.ndjson").wait_ready()
-        second = nodes.add("new2", join_url=f"http://127.0.0.1:{first.http_port}").start().wait_ready()
-        assert [second.get(key) for key in "abc"] == [b"value"] * 3
-        assert second.json("/kv/a?format=json")["revision"] > revision
-        (tmp_path / "backup.ndjson").write_bytes(b"cut")
-        rejected = nodes.add("new3", bootstrap_expect=1, bootstrap_from="backup.ndjson").start()
-        assert rejected.wait() == 1
-        assert "bootstrap_from: backup.ndjson is damaged at line 1" in rejected.log
+        assert old.start(MINICLOUD_BOOTSTRAP_FROM="backup.ndjson").wait() == 1
+        assert "MINICLOUD_BOOTSTRAP_FROM: this setting was removed; delete it" in old.log
+        assert "cloudctl restore" not in old.log
 
 
 def test_three_nodes_in_one_folder_form_a_cluster_and_leave_no_pid_file(tmp_path: Path) -> None:

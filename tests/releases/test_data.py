@@ -237,13 +237,16 @@ def test_leases_queues_and_tokens_go_on_working(tmp_path):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8"])
-def test_a_backup_begins_a_cluster_and_can_be_restored(release, tmp_path):
+def test_a_backup_fills_a_new_cluster_and_replaces_a_live_one(release, tmp_path):
     backup = str(KEPT / release / "backup.ndjson")
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("node1", bootstrap=True, bootstrap_from=backup).start().wait_ready()
+        node = nodes.add("node1", bootstrap=True).start().wait_ready()
+        restore = (CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", "restore", backup, "--yes")
+        done = run(tmp_path, *restore)
+        assert done.returncode == 0, done.stderr
         assert_has_keys(node, release, "flags")
         node.succeed("DELETE", "/kv?prefix=log/")
         node.put("new", b"1")
-        done = run(tmp_path, CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", "restore", backup, "--yes")
+        done = run(tmp_path, *restore, "--replace")
         assert done.returncode == 0, done.stderr
         assert_has_keys(node, release, "flags")
