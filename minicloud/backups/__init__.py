@@ -1,5 +1,5 @@
 """Reads and checks backup files.
 
-``format`` defines the file format. ``full`` defines what ``backup --all`` saves in addition: the
+``format`` defines the file format. ``full`` defines what a whole backup has in addition: the
 tokens, and the retention rules of the key history.
 """

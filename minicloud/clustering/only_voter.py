@@ -219,7 +219,6 @@ def old_copy_message(branch_id: str, finding: str, data_dir: str) -> str:
         "a copy lacks the writes that the real cluster got after the copy was made. "
         "Each side may hold writes that exist nowhere else. Until you decide, this node serves only reads with ?stale. "
         f"If the other nodes are the copy, stop them, and run cloudctl dismiss {branch_id} with this node in --server. "
-        "If this folder is the copy, save its keys with cloudctl backup --stale --all FILE "
-        "(omit --all only if your token is refused), stop this node, "
+        "If this folder is the copy, save its keys with cloudctl backup --stale FILE, stop this node, "
         f"move {data_dir} away, and start it again with join_url set."
     )

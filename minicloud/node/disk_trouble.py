@@ -153,8 +153,7 @@ class DiskTrouble:
             problem = (
                 f"The data of this node is lost: {path} was deleted, cut short, moved or replaced. "
                 "This node serves only reads with ?stale. If a majority has lost its data, "
-                "first save the keys from memory: cloudctl backup --stale --all FILE. "
-                "Omit --all only if your token is refused. "
+                "first save the keys from memory: cloudctl backup --stale FILE. "
                 "Do not just restart this node: cloudctl status says what to do."
             )
             _log.error("{problem}", problem=problem)

@@ -104,8 +104,8 @@ def test_keys_move_by_export_and_import_and_by_backup_and_restore(kv):
     assert kv.import_lines(exported) == 2
     put_all(kv, large="changed", later="3")
     with pytest.raises(ErrorResponse):
-        kv.restore(io.BytesIO(backup[:-10]))
-    assert kv.restore(io.BytesIO(backup)).restored == 2
+        kv.restore(io.BytesIO(backup[:-10]), replace=True)
+    assert kv.restore(io.BytesIO(backup), replace=True).restored == 2
     assert [(item.key, item.value) for item in kv.list("app/")] == [("app/large", large), ("app/small", b"1")]
 
 
@@ -145,7 +145,7 @@ def test_a_mirror_follows_changes_and_a_restore(kv):
         assert settings.snapshot() == {"host": b"b", "port": b"2", "user": b"ann"}
         assert settings.snapshot().revision == revision
         assert (settings.wait(0), settings.wait(0, since=first)) == (False, True)
-        kv.restore(io.BytesIO(backup))
+        kv.restore(io.BytesIO(backup), replace=True)
         assert settings.wait(TIMEOUT_S)
         assert settings.snapshot() == first == {"host": b"a", "port": b"1"}
     assert (settings.get("host"), settings.is_stale) == (b"a", True)
@@ -168,7 +168,7 @@ def test_after_sync_a_mirror_has_each_kind_of_write(kv):
         kv.put("app/brief", "", ttl=0.1)
         wait_for(lambda: not kv.count("app/"), "the key expires")
         assert synced() == {}
-        kv.restore(io.BytesIO(backup))
+        kv.restore(io.BytesIO(backup), replace=True)
         assert synced() == {"host": b"a"}
 
 

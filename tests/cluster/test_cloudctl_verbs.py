@@ -172,7 +172,7 @@ def test_a_backup_can_be_restored(cluster: CloudctlCluster, server: str, cloudct
     saved = cluster.cloudctl("backup", backup, *patient, server=server).stderr
     cloudctl("delete", "--prefix", "test/1", "--raw-prefix")
     cloudctl("put", "test/new", "v")
-    restored = cloudctl("restore", "--yes", backup, *patient)
+    restored = cloudctl("restore", "--replace", "--yes", backup, *patient)
     assert restored.startswith(saved.replace("saved", "restored, revision").rstrip())
     assert len(cloudctl("list", "test/").splitlines()) == 30
     assert cloudctl("get", "test/1") == "x" * 1_000_000
@@ -199,7 +199,7 @@ def test_watch_with_initial_continues_after_a_restore(
     cloudctl("put", "test/a", "1")
     with RunningCommand(cluster, server, "watch", "test/", "--initial", "-o", "json") as watch:
         assert json.loads(watch.line())["event"] == "put"
-        cloudctl("restore", "--yes", backup)
+        cloudctl("restore", "--replace", "--yes", backup)
         deleted = json.loads(watch.line())
         assert (deleted["event"], deleted["key"]) == ("delete", "test/a")
 

@@ -51,7 +51,7 @@ def plant(node: Node) -> None:
         ("GET", f"/{MARK}", "", "text/plain", False),
         (MARK.upper(), f"/kv/{KEY}", "", "text/plain", False),
         ("POST", "/txn", f'{{"{MARK}": ', "application/json", False),
-        ("POST", "/raft/restore", lines, "application/x-ndjson", False),
+        ("POST", "/raft/restore?replace", lines, "application/x-ndjson", False),
         ("POST", "/raft/remove", json.dumps({"node_id": MARK}), "application/json", False),
     ):
         response = node.ask(method, target, body.encode(), Content_Type=content_type, **headers)

@@ -112,7 +112,7 @@ def leader_and_followers(cluster):
 
 def restore(cluster, node, other):
     backup = node.succeed("GET", "/raft/backup").body
-    assert node.ask("POST", "/raft/restore", backup, Content_Type=NDJSON).status == 200
+    assert node.ask("POST", "/raft/restore?replace", backup, Content_Type=NDJSON).status == 200
 
 
 def transfer(cluster, leader, other):

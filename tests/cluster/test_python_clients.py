@@ -178,7 +178,9 @@ def test_after_a_restore_a_watch_that_began_with_the_current_keys_shows_what_is_
     events, later = kv.watch("test/", initial=True), kv.watch("test/", after=changed)
     assert [next(events).key for _ in range(3)] == ["test/a", "test/b", ""]
     assert next(later).key == "test/b"
-    httpx.post(f"{server}/raft/restore", content=backup, headers=NDJSON, follow_redirects=True).raise_for_status()
+    httpx.post(
+        f"{server}/raft/restore?replace", content=backup, headers=NDJSON, follow_redirects=True
+    ).raise_for_status()
     kv.put("test/c", b"new")
     assert [(event.kind, event.key, event.value) for event in (next(events), next(events), next(events))] == [
         ("put", "test/a", b"old"),

@@ -112,7 +112,7 @@ def test_applications_go_on_untouched_and_old_nodes_do_not_disturb_the_new_clust
             operator.start("old-node3")
             wait_for(lambda: "calls itself node3" in operator.log_of("new-node1"), "an old node has dialled")
 
-            operator.cloudctl("restore", "backup.ndjson", "--all", "--yes")
+            operator.cloudctl("restore", "backup.ndjson", "--yes")
             with kv.lock("shop/run/job") as lock:
                 kv.put("shop/run/done", "1", fence=lock)
             with pytest.raises(Unauthorized):

@@ -82,7 +82,7 @@ def test_a_client_writes_restores_and_survives_the_loss_of_the_leader(mark: str,
         kv["/app//host"] = "db1"
         backup = b"".join(kv.backup())
         kv["/app//host"] = "db2"
-        kv.restore(io.BytesIO(backup))
+        kv.restore(io.BytesIO(backup), replace=True)
         cluster.kill(cluster.leader())
         survivor = cluster.members[cluster.leader()]
         kv["after"] = "the fail-over"

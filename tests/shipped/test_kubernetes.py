@@ -107,8 +107,7 @@ class Pods(Cluster):
         for each in CONTAINER["env"]:
             if source := each.get("valueFrom", {}).get("secretKeyRef"):
                 assert ("Secret", source["name"]) in NAMED
-                if source["key"] in self._secret or not source.get("optional"):
-                    found[each["name"]] = self._secret[source["key"]]
+                found[each["name"]] = self._secret[source["key"]]
                 continue
             text = each.get("value") or fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
             text = re.sub(r"\$\((\w+)\)", lambda reference: found[reference[1]], text)
@@ -215,9 +214,11 @@ def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_address
 @pytest.mark.takes_turns
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses")
-def test_an_older_cluster_keeps_its_readers_until_it_is_closed(tmp_path: Path) -> None:
+def test_the_secret_must_say_whether_reads_are_open(tmp_path: Path) -> None:
     secret = secret_of_the_guide(tmp_path)
-    del secret["auth_reads"]
+    (variable,) = [each for each in CONTAINER["env"] if each["name"] == "MINICLOUD_AUTH_READS"]
+    assert not variable["valueFrom"]["secretKeyRef"].get("optional")
+    secret["auth_reads"] = "false"
     (patch,) = re.findall(r'kubectl patch secret minicloud -p "(.+?)"', document.prose("docs/changelog.md"))
     with contextlib.closing(Pods(tmp_path)) as pods:
         pods.project(secret)

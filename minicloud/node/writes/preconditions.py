@@ -31,6 +31,8 @@ class LeaderPrecondition:
     """The keys on which the condition depends."""
     written_keys: Collection[str]
     """The keys that the command may change."""
+    covers_all_keys: bool = False
+    """Whether the condition depends on every key, and the command may change every key."""
 
 
 @define
@@ -45,6 +47,10 @@ class CheckRound:
         """Count a check's keys, and return whether it can run now. The first check always can."""
         if self._key_count >= MAX_ROUND_KEYS:
             return False
+        if check.covers_all_keys:
+            is_first = not self._key_count
+            self._key_count = MAX_ROUND_KEYS  # No other check shares its round.
+            return is_first
         self._key_count += len(check.read_keys) + len(check.written_keys)
         return not self._written_keys or self._written_keys.isdisjoint(check.read_keys)
 

@@ -36,7 +36,7 @@ def node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> 
     with node_with_token(tmp_path_factory.mktemp("node")) as node:
         # After a slow start, a node asks for a restore to be sent again. Our client does that.
         with Client(f"{node.host}:{node.http_port}", token=TOKEN) as kv:
-            kv.restore(BytesIO(backup))
+            kv.restore(BytesIO(backup), replace=True)
         yield node
 
 

@@ -126,7 +126,7 @@ async def restore(program: Program) -> None:
 async def _restore_once(program: Program, backup: bytes, with_all: bool) -> tuple[MethodCall, RestoreSpan]:
     span = RestoreSpan(after=program.log.model.revisions[-1])
     program.fleet.restores.append(span)
-    restoring = program.admin.restore(BytesIO(backup), all=with_all)
+    restoring = program.admin.restore(BytesIO(backup), replace=True, revive_tokens=with_all)
     began_s = program.fleet.world.clock.rightNow
     # Another restore may replace it, and so may its own attempt that a fault has delayed.
     # As the reference says, a restore tries no other server if its node hangs.
@@ -143,7 +143,7 @@ async def _restore_once(program: Program, backup: bytes, with_all: bool) -> tupl
 async def _back_up_and_restore(program: Program, revoked_token: str = "") -> bool:
     """Return whether all has succeeded."""
     with_all = bool(revoked_token)
-    saved = await program.download("backup", program.admin.backup(all=with_all))
+    saved = await program.download("backup", program.admin.backup(keys_only=not with_all))
     if saved.has_failed:
         return False
     states = program.states_during(saved)

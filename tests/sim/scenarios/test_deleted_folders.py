@@ -63,7 +63,7 @@ def test_a_leader_that_loses_files_gives_way_and_keeps_its_keys(loss):
     keys = len(process.node.store)
     LOSSES[loss](process.disk.files)
     world.until(lambda: code(process) == "data_lost", FOLDER_CHECK_S + 0.1)
-    with pytest.raises(Suspended, match="backup --stale --all FILE"):
+    with pytest.raises(Suspended, match="backup --stale FILE"):
         result(world, process.node.propose(Put("k", b"v"), 1.0))
     world.until(lambda: world.leader not in (None, process), ELECTION_S)
     write(world)

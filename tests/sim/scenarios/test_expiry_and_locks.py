@@ -159,7 +159,7 @@ def test_an_import_is_refused_only_after_a_slow_start_and_only_briefly(load_s, f
 
 
 @pytest.mark.parametrize(("has_begun", "pause_s"), [(False, READ_TIMEOUT_S), (True, 1.1 * admission.LONG_PAUSE_S)])
-@pytest.mark.parametrize("target", ["/raft/restore", "/kv"])
+@pytest.mark.parametrize("target", ["/raft/restore?replace", "/kv"])
 def test_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(target, has_begun, pause_s):
     """All of it, or its end, waits in the socket of the node. Clients repeat both through another node if one is silent: a short import
     after READ_TIMEOUT_S."""
@@ -168,7 +168,9 @@ def test_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_lat
     servers, follower = RealWorld(world, forward_writes=True), world.process("n2")
     servers.put("k", b"1")
     body = (
-        Download(servers, "", path="/raft/backup").body() if target == "/raft/restore" else b'{"key":"k","value":"1"}\n'
+        Download(servers, "", path="/raft/backup").body()
+        if target == "/raft/restore?replace"
+        else b'{"key":"k","value":"1"}\n'
     )
     request = encode_request("POST", target, {"Content-Type": NDJSON}, body)
     waiting = servers.connect("n2")

@@ -139,7 +139,7 @@ def test_a_plain_write_does_the_same_with_and_without_the_shortcut():
         assert (short.changes, short.ttl_changes, short.bytes_used) == (long.changes, long.ttl_changes, long.bytes_used)
 
 
-@pytest.mark.parametrize(("out", "back"), [("/kv", "/kv"), ("/raft/backup", "/raft/restore")])
+@pytest.mark.parametrize(("out", "back"), [("/kv", "/kv"), ("/raft/backup", "/raft/restore?replace")])
 def test_flags_come_back_from_an_export_and_from_a_backup(consul, out, back):
     consul.put(f"kv/a?flags={2**64 - 1}", b"v")
     lines = {"Accept": "application/x-ndjson", "Content-Type": "application/x-ndjson"}

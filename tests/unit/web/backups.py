@@ -13,7 +13,7 @@ def download(world, node="leader", query="", headers=()):
     return Download(world, query, node, headers, path="/raft/backup").body()
 
 
-def restore(world, backup, node="leader", headers=NDJSON, query=""):
+def restore(world, backup, node="leader", headers=NDJSON, query="?replace"):
     return world.ask("POST", f"/raft/restore{query}", headers, backup, node=node)
 
 

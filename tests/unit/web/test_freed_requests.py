@@ -53,7 +53,7 @@ REQUESTS = {
     "wrong apply": Sent("POST", "/apply?forward&prefix=app/", JSON, as_json({"values": [VALUE]}), 400),
     "import": Sent("POST", "/kv?forward", NDJSON, as_json({"key": "a", "value": VALUE})),
     "wrong import": Sent("POST", "/kv?forward", NDJSON, VALUE.encode(), 400),
-    "wrong restore": Sent("POST", "/raft/restore?forward", NDJSON, VALUE.encode(), 400),
+    "wrong restore": Sent("POST", "/raft/restore?forward&replace", NDJSON, VALUE.encode(), 400),
     "lock": Sent("POST", "/locks/a?forward&ttl=1h", {}, VALUE.encode()),
     "Consul's put": Sent("PUT", "/v1/kv/a", {}, VALUE.encode()),
     "Consul's transaction": Sent(

@@ -95,7 +95,7 @@ def test_an_election_closes_no_connection(world):
 def test_a_restore_cannot_arrive_after_its_repetition(world, role, arrived):
     world.put("host")
     backup = download(world)
-    stuck = StuckRequest(world, role, arrived, "POST", "/raft/restore", NDJSON, backup)
+    stuck = StuckRequest(world, role, arrived, "POST", "/raft/restore?replace", NDJSON, backup)
     assert restore(world, backup, node="other").code == 200
     world.put("order", b"paid")
     assert stuck.finish().problem in ("request_timeout", "restore_lost")
@@ -106,7 +106,7 @@ def test_a_restore_cannot_arrive_after_its_repetition(world, role, arrived):
 def test_a_follower_that_has_not_heard_of_the_repetition_does_not_forward_a_late_restore(world):
     world.put("host")
     backup = download(world)
-    stuck = StuckRequest(world, "follower", "nothing", "POST", "/raft/restore", NDJSON, backup)
+    stuck = StuckRequest(world, "follower", "nothing", "POST", "/raft/restore?replace", NDJSON, backup)
     traffic = Traffic(world.cluster)
     traffic.hold(AppendEntries, target=world.id_of("follower"))
     assert restore(world, backup).code == 200
@@ -129,7 +129,7 @@ def test_a_restore_disturbs_no_other_connection(world, role):
     assert silent.transport.value() == b""
     silent.request("PUT", "/kv/order", {}, b"paid")
     assert silent.response().code == 200
-    silent.request("POST", "/raft/restore", NDJSON, backup)
+    silent.request("POST", "/raft/restore?replace", NDJSON, backup)
     assert silent.response().code == 200
 
 
@@ -140,7 +140,9 @@ def test_on_an_old_connection_a_restore_must_prove_that_it_follows_the_previous_
     revisions = {"before": world.put("host")}
     backup = download(world)
     revisions["after"] = restore(world, backup).json["revision"]
-    of_proxy.request("POST", "/raft/restore", NDJSON | {"Minicloud-Sent-After": str(revisions.get(seen, seen))}, backup)
+    of_proxy.request(
+        "POST", "/raft/restore?replace", NDJSON | {"Minicloud-Sent-After": str(revisions.get(seen, seen))}, backup
+    )
     assert of_proxy.response().code == status
 
 

@@ -89,7 +89,7 @@ def test_a_write_of_consul_goes_to_the_new_leader_only_if_it_was_not_sent(world,
 def test_a_body_that_keeps_arriving_does_not_prolong_the_wait(world):
     connection = world.connect("follower")
     connection.methods.append("POST")
-    connection.send(encode_request("POST", "/raft/restore", LINES | {"Transfer-Encoding": "chunked"}))
+    connection.send(encode_request("POST", "/raft/restore?replace", LINES | {"Transfer-Encoding": "chunked"}))
     world.wait_for(lambda: world.network.links, "the follower has connected to the leader")
     lose_machine(world)
     wait_for_new_leader(world)

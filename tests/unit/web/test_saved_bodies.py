@@ -38,16 +38,16 @@ def test_a_saved_backup_is_restored(world):
     world.ask("POST", "/kv", NDJSON, LINES.encode())
     backup = download(world).decode()
     for how, save in SAVED.items():
-        assert world.ask("POST", "/raft/restore", NDJSON, save(backup)).code == 200, how
+        assert world.ask("POST", "/raft/restore?replace", NDJSON, save(backup)).code == 200, how
         assert_written_then_delete(world)
-    changed = world.ask("POST", "/raft/restore", NDJSON, powershell(f"\n\n{backup}".replace("1.10", "1.11")))
+    changed = world.ask("POST", "/raft/restore?replace", NDJSON, powershell(f"\n\n{backup}".replace("1.10", "1.11")))
     assert (changed.problem, changed.json["line"], world.value("a")) == ("bad_backup", 6, None)
     assert "PowerShell" in changed.json["detail"]
 
 
 @pytest.mark.parametrize("code_page", ["cp850", "cp932"])
 @pytest.mark.parametrize(
-    ("source", "target"), [("/kv", "/kv"), ("/raft/backup", "/raft/restore")], ids=["export", "backup"]
+    ("source", "target"), [("/kv", "/kv"), ("/raft/backup", "/raft/restore?replace")], ids=["export", "backup"]
 )
 def test_an_export_and_a_backup_survive_any_code_page(world, source, target, code_page):
     value = 'Größe 東京 🙂 "\\n\\\\"\n\x7f\0\\'.encode()

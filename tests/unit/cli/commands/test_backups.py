@@ -43,14 +43,15 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-@pytest.mark.parametrize(("name", "warns"), [("Mon.ndjson.age", True), ("MON.AGE", True), ("storage", False)])
-def test_a_name_that_suggests_encryption_gets_a_warning(
-    network: Network, cloudctl: Cloudctl, tmp_path: Path, name: str, warns: bool
+@pytest.mark.parametrize(("name", "is_refused"), [("Mon.ndjson.age", True), ("MON.AGE", True), ("storage", False)])
+def test_a_name_that_suggests_encryption_is_refused(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path, name: str, is_refused: bool
 ) -> None:
     network.serve(SERVER, COUNT, raw(200, BACKUP))
+    (tmp_path / name).write_bytes(b"encrypted")
     done = cloudctl("backup", str(tmp_path / name))
-    assert (done.status, (tmp_path / name).read_bytes()) == (0, BACKUP)
-    assert ("is not encrypted" in done.err) == warns
+    assert (done.status, (tmp_path / name).read_bytes()) == ((2, b"encrypted") if is_refused else (0, BACKUP))
+    assert ("does not encrypt" in done.err) == is_refused
 
 
 def test_a_backup_replaces_the_file_only_when_it_is_complete(network: Network, cloudctl: Cloudctl, file: Path) -> None:
@@ -197,8 +198,11 @@ def test_a_restore_says_what_it_erases_and_whose_backup_it_is_and_asks(
 ) -> None:
     world = simulated_cluster(network, monkeypatch)
     world.put("kept", b"1")
+    in_use = cloudctl("restore", str(file), "--yes")
+    assert (in_use.status, "add --replace" in in_use.err, world.value("kept")) == (1, True, b"1")
+
     answer(monkeypatch, "")
-    refused = cloudctl("restore", str(file))
+    refused = cloudctl("restore", str(file), "--replace")
     assert (refused.status, world.value("kept")) == (1, b"1")
     assert "Warning: the backup is from another cluster. It is from c, and this is " in refused.err
     assert "The history of all keys is erased, so this cannot be undone." in refused.err
@@ -209,7 +213,7 @@ def test_a_restore_says_what_it_erases_and_whose_backup_it_is_and_asks(
 
     cloudctl("backup", str(file))
     answer(monkeypatch, "y")
-    done = cloudctl("restore", str(file))
+    done = cloudctl("restore", str(file), "--replace")
     assert done.status == 0
     assert "The backup is from this cluster." in done.err
 

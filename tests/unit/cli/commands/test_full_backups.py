@@ -1,14 +1,17 @@
-"""``backup --all`` and ``restore --all``, with the real routes of a simulated cluster."""
+"""``backup`` and ``restore`` of tokens and rules, with the real routes of a simulated cluster."""
 
 import json
+from io import BytesIO
 from pathlib import Path
 
 import pytest
+from twisted.internet.defer import Deferred
 
+from minicloud.client import Unauthorized
 from tests.support.scripted_servers import Network, problem
 from tests.support.world import WALL_CLOCK, RealWorld
 from tests.unit.cli.in_process import SERVER, Cloudctl, answer
-from tests.unit.cli.real_routes import simulated_cluster, token_file
+from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
 from tests.unit.web.backups import with_checksum
 
 KEY = b'{"key":"app/a","value":"1"}\n'
@@ -35,23 +38,59 @@ def saved(name: str, **fields: object) -> dict:
     return token | rights | fields
 
 
-@pytest.mark.thorough
-def test_a_backup_token_saves_all_and_a_revoked_token_comes_back(
+@pytest.mark.medium
+def test_a_backup_is_whole_unless_the_token_or_the_user_says_otherwise(
     world: RealWorld, cloudctl: Cloudctl, tmp_path: Path
 ) -> None:
-    file = str(tmp_path / "backup.ndjson")
-    reader = token_file(cloudctl, tmp_path, "reader", "--read-only")
-    nightly = token_file(cloudctl, tmp_path, "nightly", "--backup")
-    refused = cloudctl("backup", file, "--all", "--token-file", reader)
-    assert (refused.status, "created with --backup" in refused.err, Path(file).exists()) == (1, True, False)
-    made = cloudctl("backup", file, "--all", "--token-file", nightly)
-    assert made.err == "0 keys saved, with the tokens and the history's rules\n"
+    file = tmp_path / "backup.ndjson"
 
+    def back_up(*words: str) -> tuple[bool, bool]:
+        done = cloudctl("backup", str(file), *words)
+        assert done.status == 0
+        return b'"tokens"' in file.read_bytes(), "has only the keys" in done.err
+
+    reader = ("--token-file", token_file(cloudctl, tmp_path, "reader", "--read-only"))
+    nightly = ("--token-file", token_file(cloudctl, tmp_path, "nightly", "--backup"))
+    refused = cloudctl("backup", str(file), "--all", *reader)
+    assert (refused.status, "created with --backup" in refused.err, file.exists()) == (1, True, False)
+    assert back_up() == back_up(*nightly) == (True, False)
+    assert back_up("--keys-only") == back_up("--keys-only", *reader) == (False, False)
+    assert back_up(*reader) == (False, True)
+
+
+@pytest.mark.medium
+def test_the_client_saves_and_restores_all_that_it_may(
+    world: RealWorld, network: Network, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def download(client, **options: bool) -> bytes:
+        return b"".join([piece async for piece in client.backup(**options)])
+
+    def is_whole(client, **options: bool) -> bool:
+        return b'"tokens"' in network.result(Deferred.fromCoroutine(download(client, **options)))
+
+    admin = network.client(SERVER, token=ADMIN_TOKEN)
+    backup = Path(backup_with(tmp_path, tokens=[saved("shop")], history_rules=[])).read_bytes()
+    assert network.result(admin.restore(BytesIO(backup), keys_only=True)).tokens == {}
+    assert network.result(admin.restore(BytesIO(backup))).tokens == {"shop": "restored"}
+
+    reader = network.client(SERVER, token=network.result(admin.create_token("reader", read_only=True)).secret)
+    assert (is_whole(admin), is_whole(admin, keys_only=True), caplog.text) == (True, False, "")
+    assert (is_whole(reader), "has only the keys" in caplog.text) == (False, True)
+    with pytest.raises(Unauthorized):
+        is_whole(reader, all=True)
+
+
+@pytest.mark.medium
+def test_a_revoked_token_comes_back_only_on_request(world: RealWorld, cloudctl: Cloudctl, tmp_path: Path) -> None:
+    file = str(tmp_path / "backup.ndjson")
+    cloudctl("token", "create", "reader", "--read-only")
+    cloudctl("backup", file)
     cloudctl("token", "revoke", "reader")
-    assert "needs the administrator's token" in cloudctl("restore", file, "--all", "--yes", "--token-file", nightly).err
-    done = json.loads(cloudctl("restore", file, "--all", "--yes", "-o", "json").out)
-    assert (done["tokens"], done["history_rules"]) == ({"reader": "restored", "nightly": "exists"}, 1)
-    assert cloudctl("backup", file, "--token-file", reader).status == 0
+    restore = ("restore", file, "--replace", "--all", "--yes")
+    assert "may have been revoked: reader. To bring them back" in cloudctl(*restore).err
+    assert len(world.node().store.tokens) == 0
+    done = json.loads(cloudctl(*restore, "--revive-tokens", "-o", "json").out)
+    assert (done["tokens"], done["history_rules"]) == ({"reader": "restored"}, 1)
 
 
 def test_the_question_lists_the_tokens_that_come_back(
@@ -66,7 +105,7 @@ def test_the_question_lists_the_tokens_that_come_back(
     ]
     file = backup_with(tmp_path, tokens=tokens, history_rules=[])
     answer(monkeypatch, "n")
-    asked = cloudctl("restore", file, "--all")
+    asked = cloudctl("restore", file, "--replace", "--revive-tokens")
     assert (
         "These tokens come back, even if they were revoked after the backup:\n"
         "  day: read; (all keys); expires in 23h 0m\n"
@@ -76,7 +115,7 @@ def test_the_question_lists_the_tokens_that_come_back(
     assert (asked.status, len(world.node().store), len(world.node().store.tokens)) == (1, 0, 1)
 
     answer(monkeypatch, "y")
-    assert cloudctl("restore", file, "--all").err.splitlines()[-3:] == [
+    assert cloudctl("restore", file, "--replace", "--revive-tokens").err.splitlines()[-3:] == [
         "These tokens work again: day, shop. Revoke those that should not.",
         "These tokens have expired since the backup: minute.",
         "Warning: these tokens are not restored, because other tokens have their names: taken.",
@@ -94,8 +133,7 @@ def test_other_commands_take_only_the_keys(world: RealWorld, cloudctl: Cloudctl,
         assert cloudctl(*words).status == 0, words
         assert cloudctl("list", "-o", "plain").out.split() == [b"app/a"]
         cloudctl("delete", "app/a")
-    restored = cloudctl("restore", file, "--yes", "-o", "json")
-    assert "Only --all restores those" in restored.err
+    restored = cloudctl("restore", file, "--keys-only", "--yes", "-o", "json")
     assert list(json.loads(restored.out)) == ["restored", "revision"]
     assert (world.value("app/a"), len(world.node().store.tokens)) == (b"1", 0)
 
@@ -115,7 +153,7 @@ def test_a_restore_that_may_have_let_applications_in_is_not_repeated_silently(
     network: Network, cloudctl: Cloudctl, tmp_path: Path
 ) -> None:
     network.serve(SERVER, problem(504, "outcome_unknown"))
-    unknown = cloudctl("restore", backup_with(tmp_path, tokens=[], history_rules=[]), "--all", "--yes")
+    unknown = cloudctl("restore", backup_with(tmp_path, tokens=[], history_rules=[]), "--yes")
     assert (unknown.status, len(network.requests())) == (6, 1)
     assert "You can repeat the restore" in unknown.err
 

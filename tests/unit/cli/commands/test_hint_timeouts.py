@@ -3,7 +3,7 @@
 import pytest
 
 from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
-from tests.support.scripted_servers import PUT_DONE, document, late, member, members, problem, raw, silence
+from tests.support.scripted_servers import PUT_DONE, document, late, problem, raw, silence
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.pages import item, page
 
@@ -12,8 +12,6 @@ STEPS_S = 0.1
 """Tolerance for the steps of the simulated clock."""
 
 PUT = ("put", "k", "v", "--ttl", "1m", "--timeout", "3")
-CREATE = ("token", "create", "shop", "--prefix", "shop/")
-CREATED = document({"name": "shop", "token": "secret", "prefixes": ["shop/"], "read_only": False, "revision": 3})
 NO_VERSIONS = document({"versions": [], "forgotten": [], "revision": 3})
 
 RESPONSES = {
@@ -23,7 +21,6 @@ RESPONSES = {
     ("history", "--by", "ann"): (NO_VERSIONS, 0),
     ("find", "text"): (page(), 3),
     ("locks", "-o", "table"): (document({"locks": [{"key": "k", "holder": "", "waiter_count": 0, "lease": 7}]}), 0),
-    CREATE: (CREATED, 0),
 }
 """For each command, a response that makes it ask for a hint, and its exit status."""
 
@@ -69,12 +66,3 @@ def test_a_frozen_first_server_costs_neither_the_put_nor_its_warning(by_hand, ne
     done = by_hand(*PUT, "--server", f"{SERVER},{OTHER}")
     assert done.status == 0
     assert "k was permanent" in done.err
-
-
-@pytest.mark.parametrize("servers", [SERVER, f"{SERVER},{OTHER}"])
-def test_token_create_warns_without_waiting_long_for_a_frozen_member(cloudctl, network, servers):
-    listed = members(member("node1", SERVER, is_leader=True), member("node2", OTHER))
-    network.serve(SERVER, CREATED, listed, document({"node_id": "node1", "cluster_id": "c", "auth_reads": False}))
-    network.serve(OTHER, always=silence)
-    assert "set auth_reads" in cloudctl(*CREATE, "--server", servers).err
-    assert network.clock.seconds() == pytest.approx(0.5, abs=STEPS_S)

@@ -48,7 +48,6 @@ def test_an_open_node_is_named_whichever_server_is_asked(network, cloudctl, monk
         sender = network.sender(network.clock)
         network.servers[address] = make_server(node, settings, network.clock, sender=sender)
     named = f"may read all keys on {open_id} without a token"
-    assert named in cloudctl("token", "create", "shop", "--prefix", "shop/").err
     assert named in cloudctl("status").err
 
 
@@ -63,7 +62,7 @@ def test_only_the_administrator_learns_which_token_expires(network, cloudctl, mo
     assert found["auth_token_expires_in_seconds short"] == pytest.approx(3600, abs=60)
     assert (found["auth_tokens_expiring"], found["auth_reads_enabled"]) == (0, 1)
 
-    left_s = {"shop": 2 * DAY_S, "bank": 62 * DAY_S, "visitor": 1}
+    left_s = {"shop": 2 * DAY_S, "bank": 62 * DAY_S, "visitor": 1, "shop-2": 30 * DAY_S}
     monkeypatch.setattr(world.node(), "ends_in", lambda token: left_s.get(token.name))
     assert warnings(cloudctl) == {"token_expires": "The token 'shop' expires in 2d 0h."}
     checked = cloudctl("status", "--check")

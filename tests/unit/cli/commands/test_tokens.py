@@ -8,7 +8,7 @@ from twisted.internet.defer import succeed
 from minicloud.client import Conflict, NotFound, Unauthorized
 from minicloud.node.errors import ProposalUnresolved
 from minicloud.web.route_config import WebSettings
-from tests.support.scripted_servers import Network
+from tests.support.scripted_servers import Network, problem
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.unit.cli.in_process import SERVER, Cloudctl
@@ -57,7 +57,7 @@ def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl
     cloudctl("token", "create", "shop", "--prefix", "a/", "--prefix", "b/", "--ttl", "1h")
     created = json.loads(cloudctl("token", "create", "audit", "--read-only", "-o", "json").out)
     assert cloudctl("token", "list").out.decode().splitlines() == [
-        "name\trights\tprefixes\texpires in",
+        "name\trights\tprefixes\texpires in at most",
         "audit\tread\t(all keys)\tnever",
         "shop\tread, write\ta/ b/\t1h 0m",
     ]
@@ -91,20 +91,23 @@ def test_rights_that_would_not_be_as_meant_are_refused_or_named(cluster: StandIn
     assert (covered.status, covered.out) == (1, b"")
     assert "could still write 'shop/config/'" in covered.err
     cloudctl("token", "create", "viewer", "--read-prefix", "a/")
-    heir = cloudctl("token", "create", "heir", "--replaces", "viewer", "--prefix", "run/", "--read-prefix", "a/")
-    assert "'heir' is read-only like 'viewer'" in heir.err
+    heir = ("token", "create", "heir", "--replaces", "viewer", "--prefix", "a/", "-o", "json")
+    unclear = cloudctl(*heir)
+    assert (unclear.status, "--read-only or --read-write" in unclear.err) == (1, True)
+    assert cloudctl(*heir, "--read-write", "--read-only").status == 2
+    assert json.loads(cloudctl(*heir, "--read-write").out)["read_only"] is False
 
 
-def test_a_replacement_that_loses_one_list_of_prefixes_gives_a_warning(
-    cluster: StandInCluster, cloudctl: Cloudctl
-) -> None:
-    def remarks(name: str, *words: str) -> str:
-        return cloudctl("token", "create", name, "--replaces", "shop", *words).err
+@pytest.mark.parametrize("argument", ["prefixes", "read_prefixes"])
+def test_the_client_refuses_an_empty_list_of_prefixes(network: Network, argument: str) -> None:
+    with pytest.raises(ValueError, match=f"^{argument}: the list is empty"):
+        network.result(network.client(SERVER).create_token("new", replaces="old", **{argument: iter([])}))
 
-    cloudctl("token", "create", "shop", "--prefix", "run/", "--read-prefix", "a/")
-    assert "'reader' writes nothing, unlike 'shop'" in remarks("reader", "--read-prefix", "b/", "--ttl", "1h")
-    assert "'writer' has no read prefixes, unlike 'shop'" in remarks("writer", "--prefix", "jobs/")
-    assert "Warning" not in remarks("both", "--prefix", "jobs/", "--read-prefix", "b/") + remarks("same")
+
+def test_a_node_that_would_drop_the_ttl_replaces_no_token(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, problem(400, "bad_body", detail="Object contains unknown field `read_write`"))
+    assert "needs a newer version" in cloudctl("token", "create", "new", "--replaces", "old").err
+    assert json.loads(network.seen[0].body)["read_write"] is False
 
 
 @pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])
@@ -123,15 +126,14 @@ def test_a_final_comma_is_no_list(cluster: StandInCluster, cloudctl: Cloudctl) -
     assert "is one prefix" not in created.err
 
 
-def test_a_permanent_replacement_of_an_expiring_token_gives_a_warning(
-    cluster: StandInCluster, cloudctl: Cloudctl
-) -> None:
+def test_a_replacement_has_the_old_ttl_unless_another_is_stated(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
+    def lifetime(name: str, *words: str) -> str | None:
+        created = cloudctl("token", "create", name, "--replaces", "hour", "-o", "json", *words)
+        return json.loads(created.out)["expires_in"]
+
     cloudctl("token", "create", "hour", "--ttl", "1h")
-    permanent = cloudctl("token", "create", "new", "--replaces", "hour")
-    assert (permanent.status, len(permanent.out.splitlines())) == (0, 1)
-    assert "Warning: 'hour' expires in 1h 0m, but 'new' never expires" in permanent.err
-    assert "Warning" not in cloudctl("token", "create", "day", "--replaces", "hour", "--ttl", "1d").err
-    assert "Warning" not in cloudctl("token", "create", "newer", "--replaces", "new").err
+    assert [lifetime("a"), lifetime("b", "--ttl", "2h"), lifetime("c", "--ttl", "never")] == ["3600s", "7200s", None]
+    assert "'d' expires in 1h 0m" in cloudctl("token", "create", "d", "--replaces", "hour").err
     assert cloudctl("token", "create", "other", "--replaces", "unknown").status == 3
 
 

@@ -160,9 +160,3 @@ def test_a_replacement_on_a_full_disk_keeps_the_old_token(cloudctl: Cloudctl, mo
     assert failed.status == 1
     assert "'shop-2' was created, but not saved" in failed.err
     assert files() == before
-
-
-@pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])
-def test_prefixes_give_a_warning_if_anybody_may_read(cloudctl: Cloudctl, option: str) -> None:
-    assert "set auth_reads" in cloudctl(*CREATE, option, "shop/").err
-    assert "set auth_reads" in cloudctl("token", "create", "heir", "--replaces", "shop").err

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from unittest.mock import ANY
 
 import pytest
 from twisted.internet.defer import Deferred, succeed
@@ -39,6 +40,8 @@ def test_a_backup_describes_itself_and_has_a_checksum_that_any_tool_can_check(wo
         "revision": revision,
         "keys": 2,
         "time": "1994-11-06T08:49:37Z",
+        "tokens": [],
+        "history_rules": [{"prefix": "", "versions": ANY, "age_ms": ANY}],
     }
     assert [json.loads(line) for line in lines[1:3]] == [
         world.ask("GET", f"/kv/{key}?format=json").json for key in "ab"
@@ -142,7 +145,7 @@ def test_a_client_that_leaves_in_the_middle_changes_nothing(world, node):
     before = contents(world)
     connection = world.connect(node)
     connection.methods.append("POST")
-    connection.send(encode_request("POST", "/raft/restore", NDJSON | {"Content-Length": str(len(backup))}))
+    connection.send(encode_request("POST", "/raft/restore?replace", NDJSON | {"Content-Length": str(len(backup))}))
     connection.send(backup[:-10])
     world.wait_for(lambda: world.node().store.staged is not None, "keys are staged")
     connection.disconnect()
@@ -154,7 +157,7 @@ def test_the_client_waits_while_keys_are_staged(scripted):
     scripted.leader.script.append(Deferred())
     connection = scripted.connect()
     connection.methods.append("POST")
-    connection.send(encode_request("POST", "/raft/restore", NDJSON | {"Content-Length": str(10**12)}))
+    connection.send(encode_request("POST", "/raft/restore?replace", NDJSON | {"Content-Length": str(10**12)}))
     connection.send(lines_of(EMPTY)[0])
     sent, piece = 0, b"".join(b'{"key":"%05d","value":"x"}\n' % number for number in range(1000))
     while connection.transport.producerState != "paused":
@@ -175,7 +178,7 @@ def test_a_restore_that_was_overtaken_by_another_one_says_so(world):
     backup = download(world)
     begun = world.connect()
     begun.methods.append("POST")
-    begun.send(encode_request("POST", "/raft/restore", NDJSON | {"Content-Length": str(len(backup))}))
+    begun.send(encode_request("POST", "/raft/restore?replace", NDJSON | {"Content-Length": str(len(backup))}))
     begun.send(backup[:-10])
     world.wait_for(lambda: world.node().store.staged is not None, "keys are staged")
     assert restore(world, backup).code == 200
@@ -213,7 +216,7 @@ def test_a_change_of_leader_in_the_middle_changes_nothing(world):
     before = contents(world)
     begun = world.connect()
     begun.methods.append("POST")
-    begun.send(encode_request("POST", "/raft/restore", NDJSON | {"Content-Length": str(len(backup))}))
+    begun.send(encode_request("POST", "/raft/restore?replace", NDJSON | {"Content-Length": str(len(backup))}))
     begun.send(backup[:-10])
     world.wait_for(lambda: world.node().store.staged is not None, "keys are staged")
     elect(world.cluster, world.id_of("follower"))

@@ -5,7 +5,9 @@ import json
 import pytest
 from twisted.logger import formatEvent
 
-from minicloud.kv.commands import Put, RevokeToken
+from minicloud.common.durations import parse_seconds
+from minicloud.http.limits import CHECK_INTERVAL_S
+from minicloud.kv.commands import CreateToken, Put, RevokeToken
 from minicloud.node import node as node_module
 from minicloud.raft.messages import AppendEntries
 from minicloud.web.limits import MAX_IMPORTED_KEYS
@@ -66,10 +68,14 @@ NO_LIMITS = {"read_only": False, "prefixes": [], "read_prefixes": [], "backup": 
         (MIXED, {"prefixes": ["b/"]}, {"prefixes": ["b/"]}),
         (MIXED, {"read_prefixes": ["b/"]}, {"read_only": True, "prefixes": ["b/"]}),
         (MIXED, {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
-        ({"read_only": True}, MIXED, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
+        ({"read_only": True}, MIXED, MIXED),
+        ({"read_prefixes": ["a/"]}, {"read_write": True}, {"prefixes": ["a/"]}),
+        ({"read_prefixes": ["a/"]}, {"prefixes": [], "read_only": False}, {"read_only": True, "prefixes": ["a/"]}),
+        (None, {"backup": True, "prefixes": []}, {"read_only": True, "backup": True}),
+        ({"backup": True}, {"read_only": True}, {"read_only": True}),
         ({"read_only": True}, {"backup": True}, {"read_only": True, "backup": True}),
         ({"backup": True}, {}, {"read_only": True, "backup": True}),
-        ({"backup": True}, {"prefixes": ["b/"]}, {"read_only": True, "prefixes": ["b/"]}),
+        ({"backup": True}, {"prefixes": ["b/"], "read_only": True}, {"read_only": True, "prefixes": ["b/"]}),
     ],
 )
 def test_a_token_gets_the_rights_that_are_asked_for_or_inherited(world, old, asked, stored):
@@ -137,7 +143,7 @@ def test_without_auth_token_there_is_nothing_to_guard(scripted):
 def test_a_backup_has_no_tokens_and_a_restore_keeps_them(world):
     app = new_token(world, "findme")
     assert b"findme" not in world.begin("GET", "/raft/backup", app).body
-    assert world.ask("POST", "/raft/restore", BEARER | NDJSON, EMPTY).code == 200
+    assert world.ask("POST", "/raft/restore?replace", BEARER | NDJSON, EMPTY).code == 200
     world.put("a", headers=app)
 
 
@@ -379,3 +385,46 @@ def test_changes_to_tokens_prefixes_and_members_are_logged_with_the_name(world, 
     ]
     assert lines[1].endswith(" r1")
     assert app["Authorization"].split()[1] not in repr(logged)
+
+
+def create(world, **body):
+    return world.ask("POST", "/tokens", BEARER | JSON, json.dumps({"name": "new", **body}).encode())
+
+
+def test_a_token_gets_no_rights_by_accident(world):
+    new_token(world, "viewer", read_prefixes=["a/"])
+    for body in (
+        {"prefixes": []},
+        {"read_prefixes": []},
+        {"prefixes": [], "read_only": True},
+        {"replaces": "viewer", "prefixes": ["a/"]},
+        {"replaces": "viewer", "read_write": True, "read_only": True},
+    ):
+        assert create(world, **body).problem == "bad_body", body
+    assert "upgrade" in create(world, prefixes=[]).json["detail"], "cloudctl 0.19 sends that for all keys"
+
+
+def test_while_reads_are_open_by_default_a_limited_token_can_only_be_rotated(make_world):
+    world = make_world(auth_token=TOKEN, auth_reads=None)
+    world.apply(CreateToken("old", bytes(32), prefixes=("a/",)))
+    for body in ({"prefixes": ["a/"]}, {"read_prefixes": ["a/"]}, {"replaces": "old", "prefixes": ["b/"]}):
+        assert create(world, **body).problem == "open_reads", body
+    new_token(world, "rotated", replaces="old")
+    new_token(world, "audit", read_only=True)
+
+
+def test_a_token_expires_by_the_clock_although_the_cluster_has_not_counted_that_time(world, node, monkeypatch):
+    hour, day = (new_token(world, name, ttl=ttl) for name, ttl in (("hour", "1h"), ("day", "1d")))
+    assert world.ask("GET", "/kv/a", hour, node=node).code == 404
+    watcher = Watcher(world, "", node, headers=hour)
+    assert not watcher.connection.closing
+    later_s = world.node(node).wall_s() + 3601
+    monkeypatch.setattr(world.node(node), "wall_s", lambda: later_s)
+    assert [world.ask("GET", "/kv/a", token, node=node).code for token in (hour, day)] == [401, 404]
+    listed = world.ask("GET", "/tokens", BEARER, node=node).json["tokens"]
+    assert [parse_seconds(token["expires_in"]) for token in listed] == pytest.approx([23 * 3600, 0], abs=5)
+
+    prolonged = {"Authorization": hour["Authorization"] + "0"}
+    assert world.ask("GET", "/kv/a", prolonged, node=node).code == 401
+    world.pass_time(2 * CHECK_INTERVAL_S)
+    assert watcher.connection.closing
