@@ -8,9 +8,7 @@ from attrs import evolve
 
 from minicloud.config.keys import Section
 from minicloud.config.sources import ConfigError, Sourced
-from minicloud.storage.errors import StorageError
-from minicloud.storage.fs.real_files import RealFiles
-from minicloud.storage.identity import read_identity
+from minicloud.storage.presence import leads_to_store
 
 _KEYS = ("bootstrap_from", "BOOTSTRAP_FROM")
 """The key in a file, and the key that ``read_environment`` gives to the unknown variable."""
@@ -26,15 +24,7 @@ def without_bootstrap_from(section: Section) -> tuple[Section, Sourced | None]:
 def refusal_of_bootstrap_from(found: Sourced, section: Section, data_dir: Path) -> ConfigError:
     """Return the error. It advises a restore only if the data folder has no store."""
     message = f"{found.origin}: this setting was removed; delete it"
-    if not found.value or _has_store(data_dir):
+    if not found.value or leads_to_store(data_dir):
         return ConfigError(message)
     backup = Path(section.folder or "", str(found.value))
     return ConfigError(f'{message}. To fill a new cluster, start it, and run: cloudctl restore "{backup}"')
-
-
-def _has_store(data_dir: Path) -> bool:
-    try:
-        identity = read_identity(RealFiles(data_dir))
-    except (OSError, StorageError):
-        return True  # Advice to restore must not rest on a folder that cannot be read.
-    return identity is not None and bool(identity.cluster_id)

@@ -199,7 +199,7 @@ def test_a_restore_says_what_it_erases_and_whose_backup_it_is_and_asks(
     world = simulated_cluster(network, monkeypatch)
     world.put("kept", b"1")
     in_use = cloudctl("restore", str(file), "--yes")
-    assert (in_use.status, "add --replace" in in_use.err, world.value("kept")) == (1, True, b"1")
+    assert (in_use.status, "add --replace" in in_use.err, world.value("kept")) == (4, True, b"1")
 
     answer(monkeypatch, "")
     refused = cloudctl("restore", str(file), "--replace")
