@@ -80,6 +80,7 @@ def test_nothing_that_was_planted_is_in_the_archive(tmp_path: Path) -> None:
     tokens = tmp_path / f"{MARK}-tokens"
     tokens.write_text(f"{TOKEN}\n{MARK}-second\n", encoding="utf-8")
     keys = {"auth_token_file": str(tokens), "cluster_secret": [f"{MARK} one", f"{MARK} two"], "snapshot_entries": 5}
+    keys["auth_reads"] = False
     with cluster_in(tmp_path, CloudctlCluster, **keys) as cluster:
         for node in cluster.up:
             plant(node)

@@ -39,7 +39,7 @@ Start = Callable[..., Service]
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Node]:
     with nodes_in(tmp_path) as cluster:
-        yield cluster.add("solo", bootstrap_expect=1, auth_token=TOKEN).start().wait_ready()
+        yield cluster.add("solo", bootstrap_expect=1, auth_token=TOKEN, auth_reads=False).start().wait_ready()
 
 
 @pytest.fixture

@@ -35,7 +35,7 @@ SHOWN_CHARACTERS = 64 * 1024
 @pytest.fixture(scope="module")
 def cluster(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The tests use their own keys, and change no members."""
-    with cluster_in(tmp_path_factory.mktemp("cluster"), auth_token=TOKEN) as three:
+    with cluster_in(tmp_path_factory.mktemp("cluster"), auth_token=TOKEN, auth_reads=False) as three:
         yield three
 
 

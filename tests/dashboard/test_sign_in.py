@@ -72,7 +72,9 @@ async def test_the_tree_shows_the_linked_key(browser: Browser, node: Node, prefi
     keys = await first_visit(browser, node, "keys/shop%2Fhost")
     if prefixes:
         keys.page.expect_errors("status of 403")
-    await keys.enter_token(new_token(node, name=f"reader{len(prefixes)}", prefixes=prefixes))
+    await keys.enter_token(
+        new_token(node, name=f"reader{len(prefixes)}", **({"prefixes": prefixes} if prefixes else {}))
+    )
     await keys.page.until_text("value-text", "db-1")
     await keys.page.until(f"{SELECTED_ROW} === 'host'")
 

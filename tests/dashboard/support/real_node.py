@@ -19,7 +19,11 @@ MARKUP = "<img src=x> 100% ü"
 @contextmanager
 def node_with_token(folder: Path, **settings: object) -> Iterator[Node]:
     with nodes_in(folder) as nodes:
-        yield nodes.add("solo", bootstrap_expect=1, auth_token=TOKEN, **settings).start().wait_ready()
+        yield (
+            nodes.add("solo", bootstrap_expect=1, auth_token=TOKEN, **{"auth_reads": False, **settings})
+            .start()
+            .wait_ready()
+        )
 
 
 def send(node: Node, method: str, path: str, body: bytes = b"", token: str = TOKEN, **headers: str) -> Any:
