@@ -58,6 +58,20 @@ def test_a_late_echo_of_an_earlier_round_confirms_no_later_read() -> None:
     assert server.effects("read_states") == [ReadState(7, 2)]
 
 
+@pytest.mark.parametrize("reader", ["b", "l"], ids=["follower", "learner"])
+def test_a_read_that_arrives_during_a_round_waits_for_the_next_round(reader: str) -> None:
+    """The echoes may be older than the read. Another leader may have committed a write since they were sent."""
+    server = leader(configuration=voters("abcde").with_member(learner("l")))
+    read(server)
+    sent = server.step("c", HeartbeatReply(TERM, 1))
+    sent += server.step(reader, ReadIndexRequest(TERM, 8))
+    sent += server.step("d", HeartbeatReply(TERM, 1))
+    assert server.effects("read_states") == [ReadState(7, 2)]
+    sent += server.step("c", HeartbeatReply(TERM, 2))
+    assert messages(sent, ReadIndexReply) == []
+    assert server.step("d", HeartbeatReply(TERM, 2)) == [Envelope(reader, ReadIndexReply(TERM, 8, 2))]
+
+
 def test_a_read_gets_the_commit_index_from_the_start_of_its_round() -> None:
     """A lower index could miss a write. A higher one would wait for writes that do not concern the read."""
     server = leader()
