@@ -7,9 +7,10 @@ the driver's loop that saves, sends and applies entries, see :mod:`minicloud.nod
 trouble                        the node            why
 =============================  ==================  ===============================================
 the disk is full               pauses and retries  nothing was changed, and the problem may end
-the files are unreachable      pauses and retries  the same
-a file is gone or replaced     halts for good      a restart would lack the file, so the node's
-                                                   memory may be the last copy of the data
+the files are unreachable, or  pauses and retries  the same
+cannot be written
+a file is gone or replaced,    halts for good      a restart would lack data, so the node's memory
+or somebody has added one                          may be the last copy of that data
 a write or a sync has failed   exits               nobody knows what is on the disk
 =============================  ==================  ===============================================
 """
@@ -25,6 +26,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from minicloud.node.conditions import Conditions, NodeCondition
+from minicloud.raft.core import Raft
 from minicloud.storage.errors import DiskUnavailable, FolderUnreachable, StorageError
 from minicloud.storage.storage import Storage
 
@@ -41,6 +43,7 @@ class DiskUser(Protocol):
     """The methods of ``Driver`` that :class:`DiskTrouble` calls."""
 
     is_running: bool
+    raft: Raft
     storage: Storage
     conditions: Conditions
 
@@ -146,12 +149,14 @@ class DiskTrouble:
         return bool(self._conditions.problem(NodeCondition.DATA_LOST))
 
     def _halt_if_data_is_lost(self) -> None:
-        """Halt the node if a file is gone or replaced. Raises FolderUnreachable."""
+        """Halt the node if a file is gone, replaced or foreign. Raises FolderUnreachable."""
         if not self._driver.is_running or self._conditions.problem(NodeCondition.DATA_LOST):
             return
-        if path := self._driver.storage.detect_lost_file():
+        raft = self._driver.raft
+        if path := self._driver.storage.detect_lost_file(is_only_voter=raft.configuration.voters == (raft.node_id,)):
             problem = (
-                f"The data of this node is lost: {path} was deleted, cut short, moved or replaced. "
+                f"The data of this node is lost: {path} was deleted, cut short or moved, "
+                "or another program has written it. "
                 "This node serves only reads with ?stale. If a majority has lost its data, "
                 "first save the keys from memory: cloudctl backup --stale FILE. "
                 "Do not just restart this node: cloudctl status says what to do."

@@ -9,7 +9,7 @@ The data folder::
     lock                     locked while a process uses the folder
     identity.json            cluster id, node id, and a random id of this folder; written last when the folder is created
     hard_state               term and vote
-    extent.record            names the newest data, so that a starting node notices if that data is gone
+    extent.record            names the newest data, so that a starting node notices if that data is gone, and how much was applied
     log/<number>.log         segments of the log; those in use have consecutive numbers
     snapshots/<index>-<term>.snapshot
     <name>.record            small facts to remember, see :mod:`minicloud.storage.record_files`

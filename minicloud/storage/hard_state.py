@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from minicloud.raft.entries import HardState
-from minicloud.storage.errors import Damaged
+from minicloud.storage.errors import RECOVER_ADVICE, Damaged
 from minicloud.storage.frames import only_payload, with_one_frame
 from minicloud.storage.fs.atomic_files import replace_atomically
 from minicloud.storage.fs.files import Files, read_all
@@ -36,12 +36,13 @@ def read_hard_state(files: Files) -> HardState:
     """
     file = files.describe(HARD_STATE_FILE)
     try:
-        data = read_all(files, HARD_STATE_FILE)
+        return decode_hard_state(read_all(files, HARD_STATE_FILE), file)
     except FileNotFoundError:
-        raise Damaged(file, 0, "it is missing") from None
-    return decode_hard_state(data, file)
+        raise Damaged(file, 0, "it is missing", RECOVER_ADVICE) from None
+    except Damaged as damage:
+        raise damage.advising(RECOVER_ADVICE) from None
 
 
-def write_hard_state(files: Files, hard_state: HardState, *, insist: bool = True) -> None:
+def write_hard_state(files: Files, hard_state: HardState) -> None:
     """Write the term and the vote to disk atomically. See ``replace_atomically``."""
-    replace_atomically(files, HARD_STATE_FILE, encode_hard_state(hard_state), insist=insist)
+    replace_atomically(files, HARD_STATE_FILE, encode_hard_state(hard_state))

@@ -13,7 +13,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Raw, Struct
 
-from minicloud.storage.errors import Damaged
+from minicloud.storage.errors import DELETE_ADVICE, Damaged
 from minicloud.storage.frames import only_payload, with_one_frame
 from minicloud.storage.fs.atomic_files import replace_atomically
 from minicloud.storage.fs.files import Files, read_all
@@ -36,24 +36,51 @@ def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -
         Damaged: it differs from what was written.
         UnsupportedFormat: a later version wrote it.
     """
+    envelope = _read_envelope(files, name)
+    if envelope is None or envelope.instance_id != instance_id:
+        return None
+    return _decode(envelope.content, kind, files.describe(name + RECORD_SUFFIX))
+
+
+def read_owner(files: Files, name: str) -> str:
+    """Return the instance id in a record; "" if it is missing. Raises as :func:`read_record`."""
+    envelope = _read_envelope(files, name)
+    return "" if envelope is None else envelope.instance_id
+
+
+def _read_envelope(files: Files, name: str) -> _OwnedRecord | None:
     path = name + RECORD_SUFFIX
     file = files.describe(path)
     try:
         data = read_all(files, path)
     except FileNotFoundError:
         return None
-    payload = only_payload(data, _KIND, file)
+    return _decode(check_record(data, file), _OwnedRecord, file)
+
+
+def check_record(data: bytes, file: str) -> bytes:
+    """Return the payload from a file's content. Raises as :func:`read_record`."""
     try:
-        envelope = msgspec.json.decode(payload, type=_OwnedRecord)
-        return msgspec.json.decode(envelope.content, type=kind) if envelope.instance_id == instance_id else None
+        return only_payload(data, _KIND, file)
+    except Damaged as damage:
+        raise damage.advising(DELETE_ADVICE) from None
+
+
+def _decode(payload: bytes | Raw, kind: type[Record], file: str) -> Record:
+    try:
+        return msgspec.json.decode(payload, type=kind)
     except msgspec.DecodeError:
-        raise Damaged(file, 0, "it holds another kind of record") from None
+        raise Damaged(file, 0, "it holds another kind of record", DELETE_ADVICE) from None
 
 
-def write_record(files: Files, name: str, instance_id: str, record: Struct, *, insist: bool = True) -> None:
+def encode_record(instance_id: str, record: Struct) -> bytes:
+    """Return the content of a record's file."""
+    return with_one_frame(_KIND, msgspec.json.encode(_OwnedRecord(instance_id, Raw(msgspec.json.encode(record)))))
+
+
+def write_record(files: Files, name: str, instance_id: str, record: Struct) -> None:
     """Write a record to disk atomically. See ``replace_atomically``."""
-    payload = msgspec.json.encode(_OwnedRecord(instance_id, Raw(msgspec.json.encode(record))))
-    replace_atomically(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload), insist=insist)
+    replace_atomically(files, name + RECORD_SUFFIX, encode_record(instance_id, record))
 
 
 def record_paths(files: Files) -> list[str]:

@@ -37,7 +37,7 @@ export function role(member, status) {
   return "Follower";
 }
 
-/** A node that has not heard from a leader since it started has applied only its snapshot, not its log. */
+/** A node that has not heard from a leader since it started may not have applied its log. */
 export function mayLackKeys(status) {
   return !status.leader_id && status.last_contact_ms === null;
 }

@@ -45,9 +45,9 @@ export function isConflict(error) {
   return error instanceof ErrorResponse && error.code === "precondition_failed";
 }
 
-/** The 404 of a node that has not heard from a leader is retryable, because the key may exist. */
+/** Whether a read failed because the key does not exist. */
 export function isNotFound(error) {
-  return error instanceof ErrorResponse && error.code === "key_not_found" && !error.document.retryable;
+  return error instanceof ErrorResponse && error.code === "key_not_found";
 }
 
 function needsToken(error, place, repeat) {

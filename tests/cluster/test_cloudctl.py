@@ -57,7 +57,7 @@ def test_the_walkthrough_works_through_every_node(shared: CloudctlCluster, node_
     assert status.count("Leader") == 1
 
 
-def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: CloudctlCluster) -> None:
+def test_without_a_quorum_stale_reads_work_until_the_node_crashes(cluster: CloudctlCluster) -> None:
     assert cluster.cloudctl("put", "k", "v").returncode == 0
     left = cluster.leader()
     cluster.kill(*cluster.others(left))
@@ -66,9 +66,9 @@ def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: Clou
     cluster.kill(left)
     cluster.start(left)
     wait_for(lambda: cluster.members[left].ask("GET", "/livez").status == 200, f"{left} is up")
-    shown = cluster.cloudctl("list", "--stale", "--values", server=cluster.server(left))
-    assert (shown.returncode, shown.stdout) == (0, "")
-    assert "Keys may be missing: this node has not heard from a leader since it started." in shown.stderr
+    shown = cluster.cloudctl("list", "--stale", "--values", "--timeout", "3s", server=cluster.server(left))
+    assert (shown.returncode, shown.stdout) == (5, "")
+    assert "This node may lack keys" in shown.stderr
 
 
 def test_every_key_can_be_used(shared: CloudctlCluster) -> None:

@@ -14,12 +14,14 @@ It behaves like the least forgiving of the common file systems:
 
 from __future__ import annotations
 
+from itertools import count
 from random import Random
 from typing import TypeAlias
 
-from attrs import Factory, define
+from attrs import Factory, define, field
 
 _SECTOR_BYTES = 512
+_TIMES = count()
 
 
 @define
@@ -71,11 +73,18 @@ class DiskFile:
     """The changes that turn ``durable`` into ``content``, except for those that a failed sync has lost."""
     users: int = 0
     """How many times it is open."""
+    changed_at: int = field(factory=lambda: next(_TIMES), repr=False)
+    """Stands for the time of the last change."""
+
+    def touch(self) -> None:
+        """Set the time of the last change."""
+        self.changed_at = next(_TIMES)
 
     def change(self, change: Change) -> None:
         """Make a change that is not on disk yet."""
         change.apply(self.content)
         self.unsynced.append(change)
+        self.touch()
 
     def sync(self) -> None:
         """Write all changes to disk."""

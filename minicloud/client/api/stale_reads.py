@@ -1,8 +1,8 @@
 """Warns about stale reads from a node that has not heard from a leader since it restarted.
 
-A *stale read* is served from the node's own data, without asking the leader. After a restart, a
-node cannot tell which entries of its log are committed until it hears from a leader. So it serves
-only its last snapshot, which may lack many keys that it served before the restart.
+A *stale read* is served from the node's own data, without asking the leader. After a crash, a
+node cannot tell which entries of its log are committed until it hears from a leader. So its values
+and its backups may be older than those that it served before.
 """
 
 from __future__ import annotations

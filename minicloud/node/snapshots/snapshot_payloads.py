@@ -5,13 +5,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from attrs import evolve
 
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.history.versions import HistoryHead
-from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.kv.views import FrozenView
@@ -36,11 +35,10 @@ from minicloud.wire.snapshots import (
 )
 
 
-def payloads_of(view: FrozenView, change: Callable[[Record], Record] | None = None) -> Iterator[bytes]:
+def payloads_of(view: FrozenView) -> Iterator[bytes]:
     """Yield the payloads that follow a snapshot's header. Each takes about a millisecond to encode.
 
-    ``view`` is the store's content at the moment of the snapshot. If ``change`` is given, it is
-    applied to each key's record first.
+    ``view`` is the store's content at the moment of the snapshot.
 
     Only a snapshot finds out which starts of the TTL clock no key uses. So this function also drops
     those starts from the store's own clock.
@@ -49,7 +47,7 @@ def payloads_of(view: FrozenView, change: Callable[[Record], Record] | None = No
     while others := view.next_others():
         yield encode_others(others)
     while records := view.next_records():
-        yield encode_items(records if change is None else {key: change(each) for key, each in records.items()})
+        yield encode_items(records)
     if view.history is not None:
         yield encode_history(view.history.head)
         yield from map(encode_history, view.history.parts())

@@ -218,7 +218,7 @@ async def test_a_lost_quorum_lists_the_nodes_to_start(browser: Browser, nodes: F
     assert "?stale" in text
     way_out = await page.text("missing")
     assert f"cloudctl -s http://{nodes.address('node1')} backup survivor.ndjson --stale" in way_out
-    assert "cloudctl recover" in way_out and "the history of all keys" in way_out
+    assert "cloudctl recover" in way_out and "only the other nodes are lost" in way_out
     assert "…" not in way_out
     section, guide = re.search(r"“(.+)” in (\S+\.md)", way_out).groups()
     assert f"## {section}\n" in (STATIC.parent / guide).read_text(encoding="utf-8")

@@ -96,13 +96,14 @@ async def test_the_page_stops_following_while_its_node_has_lost_the_leader(brows
 async def test_a_node_that_has_restarted_alone_does_not_claim_to_be_empty(browser: Browser, nodes: FakeNodes) -> None:
     leader, nodes.cluster.leader = nodes.cluster.leader, None
     nodes.cluster.nodes["node1"].last_contact_ms = None
+    nodes.cluster.nodes["node1"].may_lack_applied = True
     await nodes.stop("node2")
     await nodes.stop("node3")
     keys = KeysPage(await browser.open(f"{nodes.url()}#keys/color"))
     page = keys.page
     page.expect_errors("404|503")
-    await page.until(f"{shown('keys')}.includes('The keys are not known yet')")
-    await page.until_text("value-message", "it may exist")
+    await page.until_text("tree-message", "This node may lack keys")
+    await page.until_text("value-message", "This node may lack keys")
     text = await page.evaluate(shown("keys"))
     assert "keys may be missing" in text
     assert not any(claim in text for claim in ("No keys yet", "0 keys", "does not exist"))
@@ -115,5 +116,6 @@ async def test_a_node_that_has_restarted_alone_does_not_claim_to_be_empty(browse
     assert await page.text("fact-keys") == "unknown"
 
     await page.evaluate("location.hash = '#keys'")
+    nodes.cluster.nodes["node1"].may_lack_applied = False
     nodes.cluster.leader = leader
     await page.until(f"{shown('keys')}.includes('No keys yet')")

@@ -274,8 +274,8 @@ def _overwrite(run: Run, process: Process, path: str, content: bytes) -> None:
     world.note("has lost the end of", process.node_id, path)
     disk.overwrite(path, content)
     disk.has_hidden_damage = True
-    # A node may take a log without its end for a whole one, as the manual says. So until the repair, the operator lets no
-    # process start on this folder.
+    # If a node crashes before it has noticed, it may take a log without its end for a whole one, as the manual says. So the
+    # operator lets no process start on this folder.
     disk.is_to_be_deleted = path == _newest_segment(process)
     run.lose_data(process.node_id)
 

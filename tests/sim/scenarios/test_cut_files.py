@@ -6,6 +6,7 @@ import pytest
 
 from minicloud.node.node import FOLDER_CHECK_S
 from minicloud.storage.snapshots import snapshot_path
+from tests.sim.scenarios.damage import wait_until_rejoined
 from tests.sim.stage import check, elect, read, settle, world_of, write
 from tests.support.memory_files import _MemoryAppendFile
 
@@ -92,16 +93,72 @@ def test_a_node_that_cannot_repair_its_log_says_so():
     assert process.node.status().damaged_files == [path]
 
 
-@pytest.mark.parametrize("name", ["log", "hard_state", "identity.json"])
-def test_an_idle_node_with_an_emptied_file_has_lost_its_data_and_writes_nothing_more(name):
+def test_an_idle_node_with_an_emptied_log_has_lost_its_data_and_writes_nothing_more():
     world = cluster()
     process = world.process("n1")
-    process.disk.overwrite(newest_segment(process) if name == "log" else name, b"")
-    before = process.disk.files.fingerprint()
+    process.disk.overwrite(newest_segment(process), b"")
     world.run(NOTICE_S)
     assert trouble(process) == "data_lost"
+    before = process.disk.files.fingerprint()
     world.run(3.0)
     assert process.disk.files.fingerprint() == before
+    assert process.disk.files.content(newest_segment(process)) == b""
+
+
+@pytest.mark.parametrize("kept_bytes", [0, 20])
+@pytest.mark.parametrize("name", ["hard_state", "identity.json", "extent.record", "joining.record"])
+def test_a_small_file_that_is_cut_is_repaired(name, kept_bytes):
+    world = cluster()
+    newest = write(world)
+    disk = world.process("n1").disk
+    content = disk.files.content(name)
+    disk.overwrite(name, content[:kept_bytes])
+    world.run(NOTICE_S)
+    assert disk.files.content(name) == content
+    assert_starts_again(world, "n1", newest)
+
+
+def test_an_earlier_segment_that_is_overwritten_with_an_older_copy_is_repaired():
+    world = cluster()
+    path = newest_segment(world.process("n1"))
+    older = world.process("n1").disk.files.content(path)
+    write(world)
+    write(world)
+    world.restart("n1")
+    process = elect(world)
+    newest = write(world)
+    process.disk.overwrite(path, older)
+    world.run(NOTICE_S)
+    assert_starts_again(world, "n1", newest)
+
+
+def test_an_earlier_segment_that_is_only_touched_stays():
+    world = cluster(segment_bytes=500, snapshot_entries=None)
+    process = world.process("n1")
+    files = process.disk.files
+    names = files.list("log")
+    files.overwrite(f"log/{names[0]}", files.content(f"log/{names[0]}"))
+    world.run(2 * NOTICE_S)
+    assert not trouble(process)
+    assert files.list("log") == names
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_after_data_lost_only_a_node_with_peers_serves_again(nodes):
+    world = cluster(nodes)
+    process = world.process("n1")
+    path = newest_segment(process)
+    older = process.disk.files.content(path)
+    newest = write(world)
+    settle(world)
+    process.disk.has_hidden_damage = True
+    process.disk.files.put(path, older)
+    world.until(lambda: trouble(process) == "data_lost", NOTICE_S)
+    assert world.restart("n1") is None
+    assert "its records end here" in world.machines["n1"].refusal
+    if nodes > 1:
+        wait_until_rejoined(world, process)
+        assert read(world, via="n1") == newest.number
 
 
 def test_no_repair_begins_in_a_folder_that_has_also_lost_a_file():

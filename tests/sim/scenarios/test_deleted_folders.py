@@ -9,6 +9,7 @@ from minicloud.node.errors import Suspended
 from minicloud.node.node import FOLDER_CHECK_S
 from minicloud.raft.messages import AppendReply, HeartbeatReply, VoteReply
 from minicloud.storage.hard_state import HARD_STATE_FILE
+from minicloud.storage.wal.segment import segment_path
 from tests.sim.stage import (
     ELECTION_S,
     Traffic,
@@ -48,6 +49,8 @@ LOSSES = {
     "newest segment": lambda files: files.lose(path_in(files, "log", -1)),
     "oldest segment": lambda files: files.lose(path_in(files, "log", 0)),
     "segment emptied": lambda files: files.put(path_in(files, "log", 0), b""),
+    "foreign segment": lambda files: files.put(segment_path(1000), b"newer"),
+    "foreign snapshot": lambda files: files.put(f"snapshots/{'1' * 20}-{'0' * 20}.snapshot", b"newer"),
     "snapshot": lambda files: files.lose(path_in(files, "snapshots", -1)),
 }
 
@@ -103,10 +106,13 @@ def gone(operation, path):
 
 def test_files_that_no_restart_needs_may_go():
     world = cluster()
+    disk = world.process("n1").disk
     for name in ("lock", "extent.record", "joining.record"):
-        world.process("n1").disk.files.lose(name)
+        disk.damaged_paths.add(name)
+        disk.files.lose(name)
     world.run(2 * FOLDER_CHECK_S)
     assert [code(process) for process in world.up] == [None] * 3
+    assert disk.files.has("extent.record") and disk.files.has("joining.record")
 
 
 # Folders that cannot be entered for a while
@@ -137,6 +143,21 @@ def test_nodes_that_cannot_see_their_files_pause_and_go_on_by_themselves(nodes):
     elect(world)
     assert read(world) == newest.number
     assert [machine.started for machine in world.machines.values()] == [1] * nodes
+    check(world)
+
+
+def test_a_node_whose_folder_is_read_only_pauses_until_it_can_write_again():
+    world = cluster()
+    process = world.process("n3")
+    process.disk.files.is_read_only = True
+    world.until(lambda: code(process) == "folder_unreachable", FOLDER_CHECK_S + 0.1)
+    newest = write(world)
+    world.run(3.0)
+    assert "cannot write to" in process.node.status().problem
+    process.disk.files.is_read_only = False
+    world.until(lambda: not code(process), 1.1)
+    settle(world)
+    assert read(world, via="n3") == newest.number
     check(world)
 
 

@@ -147,24 +147,57 @@ def test_a_repair_is_retried_after_a_full_disk():
     restart_all(world)
 
 
-@pytest.mark.parametrize(("locked_s", "is_read"), [(1.0, True), (60.0, False)])
-def test_a_file_that_cannot_be_opened_is_not_damaged(locked_s, is_read):
+@pytest.mark.parametrize(("number", "for_s", "is_read"), [(errno.EACCES, 4.0, True), (errno.EMFILE, 60.0, False)])
+def test_a_brief_lock_or_a_lack_of_descriptors_is_no_damage(number, for_s, is_read):
     world = used_world(snapshot_entries=None)
     leader = leader_of(world)
     path = path_of(leader, NEWEST_SEGMENT)
-    fail(leader, "open_read", path, errno.EACCES)
-    world.clock.call_in(locked_s, setattr, leader.disk.files, "before_step", None)
+    fail(leader, "open_read", path, number)
+    world.clock.call_in(for_s, setattr, leader.disk.files, "before_step", None)
     result = verify(world)
     assert result.damaged_files == []
     assert result.unread_files == ([] if is_read else [path])
 
 
-def test_a_bad_sector_is_damage_and_does_not_stop_the_node():
+@pytest.mark.parametrize("name", ["hard_state", "identity.json", "extent.record"])
+def test_a_small_file_with_a_flipped_bit_is_repaired(name):
+    world = used_world(snapshot_entries=None)
+    disk = leader_of(world).disk
+    content = disk.files.content(name)
+    disk.rot(name, 40)
+    assert verify(world).damaged_files == [name]
+    wait_for_repair(world)
+    assert disk.files.content(name) == content
+
+
+def test_a_small_file_that_cannot_be_replaced_stays_in_the_status():
+    world = used_world(snapshot_entries=None)
+    leader = leader_of(world)
+    leader.disk.rot("hard_state", 40)
+    scanner = leader.disk.files.open_read("hard_state")
+    verify(world)
+    world.run(2.0)
+    assert leader.node.status().damaged_files == ["hard_state"]
+    scanner.close()
+    wait_for_repair(world)
+    restart_all(world)
+
+
+def test_a_verification_tries_to_write_to_the_folder():
+    world = used_world()
+    leader = leader_of(world)
+    fail(leader, "create", "snapshots/probe.tmp", errno.EACCES)
+    verify(world)
+    world.until(lambda: leader.node.status().problem_code == "folder_unreachable", 1.0)
+
+
+@pytest.mark.parametrize("number", [errno.EIO, errno.EACCES], ids=["POSIX", "Windows"])
+def test_a_bad_sector_is_damage_and_does_not_stop_the_node(number):
     world = used_world(snapshot_entries=None)
     leader = leader_of(world)
     path = path_of(leader, NEWEST_SEGMENT)
     leader.disk.damaged_paths.add(path)
-    fail(leader, "read", path, errno.EIO)
+    fail(leader, "read", path, number)
     assert verify(world).damaged_files == [path]
     wait_for_repair(world)
     write(world)

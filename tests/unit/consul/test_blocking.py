@@ -92,7 +92,7 @@ def test_a_stale_read_asks_the_leader_until_the_node_has_replayed_its_log(consul
     """After a restart of all nodes, the status says ``caught_up`` too early: the leader does not know yet what is committed."""
     node = consul.world.node("follower")
     consul.world.wait_for(lambda: node.has_caught_up, "the follower has caught up")
-    monkeypatch.setattr(node, "_has_caught_up", False)
+    monkeypatch.setattr(node._driver, "has_caught_up", False)
     if not has_leader:
         monkeypatch.setattr(type(node), "leader", None)
     assert node.status().caught_up

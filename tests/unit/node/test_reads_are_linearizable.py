@@ -86,7 +86,7 @@ def test_a_restarted_node_has_not_caught_up_while_it_lacks_acknowledged_writes()
     for key in "abcdk":
         propose_directly(world, Put(key, b""))
     node = world.start(follower).node
-    world.until(node._driver.has_caught_up, ELECTION_S)
+    world.until(lambda: node.has_caught_up, ELECTION_S)
     assert node.store.get("k") is not None
 
 

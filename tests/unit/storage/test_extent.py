@@ -11,6 +11,7 @@ from minicloud.storage.errors import Damaged, DiskFull
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.identity import Identity, recovered_id
+from minicloud.storage.small_files import SmallFiles
 from minicloud.storage.storage import Storage
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import (
@@ -143,7 +144,7 @@ def test_a_missing_snapshot_is_damage_if_the_log_lacks_its_entries():
 def test_a_recovery_that_found_no_room_leaves_an_intact_folder():
     files = stopped()
     storage = open_storage(files)
-    with patch("minicloud.storage.storage.write_identity", side_effect=DiskFull), pytest.raises(DiskFull):
+    with patch.object(SmallFiles, "write", side_effect=DiskFull), pytest.raises(DiskFull):
         storage.replace_cluster(recovered_id(CLUSTER_ID, "r" * 8), meta(1000, 3), [b"{}"])
     storage.close()
     assert open_storage(files).recovered.entries == tuple(entries(1, 10))
@@ -203,7 +204,7 @@ def test_writes_within_a_segment_cost_one_sync_each():
 def test_a_record_that_found_no_room_is_written_later():
     files = stopped()
     storage = open_storage(files, LARGE)
-    with patch("minicloud.storage.storage.write_record", side_effect=DiskFull):
+    with patch.object(SmallFiles, "write", side_effect=DiskFull):
         first_write(storage)
     append_synced(storage, entries(12, 12))
     files = files.kill()

@@ -13,5 +13,5 @@ def test_the_help_keeps_the_other_survivors_data(cloudctl: Cloudctl) -> None:
     assert not re.search("delete|remove|erase|wipe", shown, re.IGNORECASE)
 
 
-def test_the_help_says_that_the_history_is_lost(cloudctl: Cloudctl) -> None:
-    assert "loses their history" in " ".join(cloudctl("recover", "--help").out.decode().split())
+def test_the_help_says_that_locks_and_leases_end(cloudctl: Cloudctl) -> None:
+    assert "All locks and leases end" in " ".join(cloudctl("recover", "--help").out.decode().split())

@@ -3,6 +3,7 @@
 import pytest
 from twisted.internet.defer import Deferred
 
+from minicloud.kv.history.versions import Gap, RevisionTime
 from minicloud.node.errors import NotLeader, ReadTimeout
 from minicloud.web.limits import MAX_QUERY_BYTES
 
@@ -47,12 +48,42 @@ def test_the_age_is_unknown_on_a_node_that_never_had_contact_to_a_leader(scripte
     assert scripted.ask("GET", "/kv/a?stale", node="follower").get("Minicloud-Last-Contact-Ms") is None
 
 
-def test_a_stale_read_before_the_first_contact_to_a_leader_may_miss_a_key(scripted):
-    problem = scripted.ask("GET", "/kv/a?stale", node="follower").json
-    assert (problem["detail"], problem["retryable"]) == ("There is no such key.", False)
+@pytest.mark.parametrize(
+    "target",
+    [
+        "/kv/missing?stale",
+        "/kv/missing?consistency=stale&format=json",
+        "/kv/a?stale&at=1",
+        "/kv?stale",
+        "/kv?stale&count",
+        "/history/a?stale",
+        "/history?stale",
+        "/history-rules?stale",
+        "/leases?stale",
+        "/leases/99?stale",
+        "/locks?stale",
+        "/watch?prefix=&initial&stale",
+    ],
+)
+def test_a_node_that_may_lack_keys_denies_none(scripted, target):
+    scripted.put("a")
+    scripted.follower.may_lack_applied = True
+    response = scripted.ask("GET", target, node="follower")
+    assert (response.code, response.problem, response.json["retryable"]) == (503, "not_caught_up", True)
+
+
+def test_a_node_that_may_lack_keys_serves_what_it_has(scripted):
+    scripted.put("a", b"x")
+    scripted.follower.may_lack_applied = True
+    assert scripted.ask("GET", "/kv/a?stale", node="follower").body == b"x"
+    assert scripted.ask("HEAD", "/raft/backup?stale", node="follower").code == 200
+    assert scripted.ask("GET", "/kv/missing", node="follower").code == 404
+
+
+def test_a_node_that_has_all_that_it_had_applied_needs_no_leader_for_a_404(scripted):
     scripted.follower.last_contact_ms = None
     problem = scripted.ask("GET", "/kv/a?stale", node="follower").json
-    assert ("it may exist" in problem["detail"], problem["retryable"]) == (True, True)
+    assert (problem["code"], problem["retryable"]) == ("key_not_found", False)
 
 
 def test_stale_can_be_false(world):
@@ -166,3 +197,14 @@ def test_a_query_can_be_empty(world):
     world.put("a")
     assert world.ask("GET", "/kv/a?").code == 200
     assert world.ask("GET", "/kv/a?&").code == 200
+
+
+@pytest.mark.own_cluster
+def test_no_state_is_known_in_the_gap_of_a_recovery(world):
+    revisions = [world.put("a", b"%d" % number) for number in range(3)]
+    last, lost, recovery = revisions
+    gap = Gap(RevisionTime(last, time_ms=1000), RevisionTime(recovery, time_ms=3000))
+    world.node("leader").store.history.groups.add_gap(gap)
+    assert [world.ask("GET", f"/kv/a?at={revision}").code for revision in revisions] == [200, 410, 200]
+    for target in (f"/kv?at={lost}", "/kv/a?at=1970-01-01T00:00:02Z"):
+        assert f"may have lost the writes after revision {last}" in world.ask("GET", target).json["detail"]
