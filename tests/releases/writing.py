@@ -108,7 +108,7 @@ def write_tokens(admin: Node, prefix: str) -> dict[str, str]:
     }
     secrets = {}
     for name, fields in rights.items():
-        secrets[name] = post(admin, "/tokens", {"name": f"{prefix}-{name}", **fields})["token"]
+        secrets[name] = post(admin, "/tokens?raw_prefix", {"name": f"{prefix}-{name}", **fields})["token"]
     return secrets
 
 
