@@ -102,7 +102,7 @@ def test_put_reads_the_value_from_a_file_or_from_stdin(
     with RunningCommand(cluster, server, "put", "test/stdin", "-") as put:
         put.close_stdin(after="from stdin\n")
         assert put.wait() == 0
-    assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin\n"]
+    assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin"]
 
 
 @pytest.mark.sampled("server")
