@@ -8,7 +8,7 @@ import pytest
 import pytest_twisted
 
 from minicloud import Client
-from minicloud.cli.commands.keys import KEYS_IN_ONE_DELETE
+from minicloud.kv.commands import MAX_DELETED_KEYS
 from tests.dashboard.support.browser import Browser
 from tests.dashboard.support.held_responses import INTERCEPT
 from tests.dashboard.support.keys_page import KeysPage
@@ -66,7 +66,7 @@ async def confirm(keys: KeysPage, message: str) -> None:
     await keys.message(message, "folder-message")
 
 
-@pytest.mark.parametrize("more", [0, KEYS_IN_ONE_DELETE])
+@pytest.mark.parametrize("more", [0, MAX_DELETED_KEYS])
 @pytest_twisted.ensureDeferred
 async def test_a_folder_is_deleted_and_comes_back(node: Node, browser: Browser, more: int) -> None:
     store(node, *(f"shop/items/{number}" for number in range(more)))
@@ -122,7 +122,7 @@ async def test_one_undo_covers_a_delete_that_took_two_attempts(node: Node, brows
 
 
 @pytest.mark.always
-@pytest.mark.parametrize("more", [0, KEYS_IN_ONE_DELETE])
+@pytest.mark.parametrize("more", [0, MAX_DELETED_KEYS])
 @pytest_twisted.ensureDeferred
 async def test_a_delete_whose_response_is_lost_can_be_undone(node: Node, browser: Browser, more: int) -> None:
     store(node, *(f"shop/items/{number}" for number in range(more)), "shop/earlier", "shop/third")
