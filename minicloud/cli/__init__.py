@@ -1,7 +1,7 @@
 """``cloudctl``, the command line.
 
 ``main`` is the entry point, ``command`` runs one command line, and ``exits`` has the exit statuses.
-Each module in ``commands/`` defines a few commands; ``commands/keys.py`` has ``put`` and ``get``.
+Each module in ``commands/`` defines a few commands; ``commands/keys.py`` has ``get`` and ``list``.
 A command is a plain function: ``invocation`` gives it the options and a client, and
 ``reactor_thread`` lets it wait for that client, whose reactor runs in a thread. ``interrupts`` lets
 Ctrl+C stop the calling script, too.
