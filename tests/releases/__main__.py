@@ -55,6 +55,7 @@ def record_data(release: str, source: Path, folder: Path, kept: Path) -> None:
             "node1",
             bootstrap=True,
             auth_token=writing.ADMIN_TOKEN,
+            auth_reads=False,
             snapshot_entries=SNAPSHOT_ENTRIES,
             snapshot_trailing_entries=2,
         )

@@ -248,7 +248,7 @@ def change(operator: ProductionOperator) -> list[str]:
 def restore(operator: ProductionOperator) -> None:
     applications = operator.applications
     applications.check("not-in-backup")
-    operator.run(answering("y", f"cloudctl restore {BACKUP} --identity backup.key"))
+    operator.run(answering("y", f"cloudctl restore {BACKUP} --identity backup.key --replace"))
     for name in ("run", "watch", "mirror"):
         applications.wait_for_value(name, "renewed")
     assert "The lock was lost" in applications.wait_for_end("lock")
