@@ -63,4 +63,7 @@ def test_everyday_jobs_work_across_the_upgrade(older, old, tmp_path):
         cloudctl("restore backup.ndjson --yes")
         keys = [[(item["key"], item["value"]) for item in each.json("/kv")["items"]] for each in (first, node)]
         assert keys[0] == keys[1] != []
+        node.put("live", b"1")
+        refused = run(tmp_path, CLOUDCTL, "-s", node.url, "restore", "backup.ndjson", "--yes", **of_cloudctl)
+        assert ("upgrade" in refused.stderr, node.get("live")) == (True, b"1")
         nodes.check_logs()
