@@ -96,7 +96,8 @@ def _cluster_in(folder: Path, **settings: object) -> AbstractContextManager[Clou
 def _write_client_folder(folder: Path, *, server: str, token: str) -> str:
     folder.mkdir()
     (folder / "servers").write_text(f"{server}\n", encoding="utf-8")
-    (folder / "token").write_text(f"{token}\n", encoding="utf-8")
+    if token:
+        (folder / "token").write_text(f"{token}\n", encoding="utf-8")
     return str(folder)
 
 
@@ -170,11 +171,12 @@ def proxy(folder: Path) -> Iterator[Place]:
 def two_clusters_by_variables(folder: Path) -> Iterator[Place]:
     """MINICLOUD_CLIENT names another cluster. The two other variables name ours, and outrank it.
 
-    The other cluster must get no request, and ours must never get the other's token.
+    The other cluster must get no request, and ours must never get the other's token. The folder has no token, because two
+    differing tokens are refused.
     """
     port, other_port = free_ports(2)
     server = f"http://127.0.0.1:{port}"
-    other = _write_client_folder(folder / "other", server=f"http://127.0.0.1:{other_port}", token=OTHER_TOKEN)
+    other = _write_client_folder(folder / "other", server=f"http://127.0.0.1:{other_port}", token="")
     # With forwarding, no request gets past the recorder.
     with _cluster_in(folder, follower_writes="forward") as cluster:
         config = RECORDERS.format(folder=folder, port=port, other_port=other_port, server=cluster.server(NAMES[0]))
@@ -192,10 +194,11 @@ def two_clusters_by_options(folder: Path) -> Iterator[Place]:
     """The same, but all three variables name the other cluster. Only the command line names ours."""
     with two_clusters_by_variables(folder) as place:
         other = read_client_folder(place.variables["MINICLOUD_CLIENT"])
+        Path(other.path, "token").write_text(OTHER_TOKEN, encoding="utf-8")
         ours = _write_client_folder(folder / "ours", server=place.servers, token=place.token)
         yield evolve(
             place,
-            variables={"MINICLOUD_CLIENT": other.path, "MINICLOUD_SERVER": other.servers, "AUTH_TOKEN": other.token},
+            variables={"MINICLOUD_CLIENT": other.path, "MINICLOUD_SERVER": other.servers, "AUTH_TOKEN": OTHER_TOKEN},
             options=("--client", ours),
             job_options=("--pass-connection",),
         )
