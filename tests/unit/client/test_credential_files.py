@@ -115,8 +115,11 @@ def test_the_new_token_stays_off_plain_http(network: Network, folder: Path, name
 def test_a_token_from_elsewhere_never_yields_to_the_folders(network: Network, folder: Path, monkeypatch) -> None:
     (folder / "token").write_text("new")
     assert_refused(network, connect(network, token="argument"))
+    (folder / "token").unlink()
     monkeypatch.setenv("AUTH_TOKEN", "variable")
-    assert_refused(network, connect(network))
+    client = connect(network)
+    (folder / "token").write_text("new")
+    assert_refused(network, client)
     assert tokens_sent(network) == ["argument", "variable"]
 
 
