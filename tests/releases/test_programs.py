@@ -58,8 +58,8 @@ def test_everyday_jobs_work_across_the_upgrade(older, old, tmp_path):
         cloudctl("status --check")
         cloudctl("backup backup.ndjson")
 
-        first = node  # Its backup goes to a node of the other release.
-        node = nodes.add("new", bootstrap_expect=1).start(**of_cloudctl).wait_ready()
+        first = node
+        node = nodes.add("new", bootstrap_expect=1).start(**of_node).wait_ready()
         cloudctl("restore backup.ndjson --yes")
         keys = [[(item["key"], item["value"]) for item in each.json("/kv")["items"]] for each in (first, node)]
         assert keys[0] == keys[1] != []
