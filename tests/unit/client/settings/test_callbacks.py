@@ -6,6 +6,7 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 
 from minicloud.client import Client
+from minicloud.client.settings.prefix_reader import PrefixReader, PrefixState
 from tests.support.scripted_servers import Network
 from tests.unit.cli.in_process import SERVER
 from tests.unit.client.settings.program import Program, Shop
@@ -125,3 +126,54 @@ def test_a_function_that_cannot_be_called_is_refused_at_once() -> None:
         Client(SERVER).settings(Shop, "a/", on_change=awaits)
     with pytest.raises(TypeError, match="takes the settings, not str"):
         Client(SERVER).settings(Shop, "a/", on_change="reload")
+
+
+def test_a_change_counts_as_applied_only_when_its_call_has_returned(network: Network, program: Program) -> None:
+    calls = {}
+    live = program.kv.settings(
+        Shop, "a/", service="shop", on_change=lambda shop: calls.setdefault(shop.port, Deferred())
+    )
+    started = network.start(live.start())
+    network.pass_time(0.5)
+    assert program.records()[0]["applied_revision"] == 0
+    calls[1].callback(None)
+    network.result(started)
+    (first,) = program.records()
+    assert first["applied_revision"] == first["revision"] > 0
+
+    program.write({"a/port": 2})
+    assert program.records()[0]["applied_revision"] == first["revision"]
+    calls[2].errback(ValueError())
+    assert program.records()[0]["applied_revision"] == first["revision"]
+    program.write({"a/port": 3})
+    calls[3].callback(None)
+    (last,) = program.records()
+    assert last["applied_revision"] == last["revision"] > first["revision"]
+
+
+@pytest.mark.parametrize("on_change", [None, repr], ids=["without on_change", "with on_change"])
+def test_only_a_change_with_an_effect_counts_as_applied(network: Network, program: Program, on_change) -> None:
+    program.start("a/", "b/", service="shop", on_change=on_change)
+    program.write({"b/port": 7})
+    applied = network.result(program.writer.item("b/port")).revision
+    for change in ({"a/port": 2}, {"b/colour": "red"}, {"b/port": "8o"}, {"b/port": 7}):
+        program.write(change)
+        (record,) = program.records()
+        assert record["newest_revision"] > record["applied_revision"] == applied, change
+
+
+def test_a_delete_is_applied_with_its_own_revision_although_the_read_is_later(
+    network: Network, program: Program, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program.write({"b/port": 7})
+    program.start("a/", "b/", service="shop")
+    read = PrefixReader.read
+
+    async def read_after_another_write(reader: PrefixReader) -> PrefixState:
+        await program.writer.put("elsewhere", "1")
+        return await read(reader)
+
+    monkeypatch.setattr(PrefixReader, "read", read_after_another_write)
+    deleted = network.result(program.writer.delete("b/port"))
+    network.pass_time(0.5)
+    assert program.records()[0]["applied_revision"] == deleted.revision
