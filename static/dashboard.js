@@ -3,7 +3,7 @@
 import { startCluster } from "./cluster/view.js";
 import { $ } from "./dom.js";
 import { startFeed } from "./feed.js";
-import { mayLeaveEditor, startKeys } from "./keys/view.js";
+import { hasEdits, mayLeaveEditor, startKeys } from "./keys/view.js";
 import { startLocks } from "./lists/locks.js";
 import { checkForNews } from "./lists/news.js";
 import { startRecent } from "./lists/recent.js";
@@ -17,7 +17,7 @@ import { startMasks } from "./values/masks.js";
 
 const VIEWS = ["cluster", "keys", "recent", "locks", "services"];
 
-startToken({ mayLeave: mayLeaveEditor });
+startToken({ hasEdits, mayLeave: mayLeaveEditor });
 startRights();
 startMasks();
 startAfterSave();

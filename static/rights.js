@@ -8,7 +8,8 @@ const UNKNOWN = { role: "none", prefixes: [], read_prefixes: [] };
 /** The response of /rights, and `readsAllKeys`. */
 let current = UNKNOWN;
 let retryTimer = 0;
-let wasAccepted = false;
+/** The rights of the last token that the node has accepted, or null. */
+let accepted = null;
 const listeners = [];
 
 export function startRights() {
@@ -30,7 +31,7 @@ async function load() {
   }
   if (token.get() !== sent) return;
   current = { ...UNKNOWN, ...found };
-  wasAccepted ||= sent !== "" && current.role !== "none";
+  if (sent !== "" && current.role !== "none") accepted = current;
   // base.css hides the classes "for-admin" and "for-writers" accordingly.
   document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";
   listeners.forEach((listener) => listener());
@@ -54,7 +55,20 @@ export function onRights(listener) {
 
 /** Whether the node has accepted a token since the page was loaded. That token may have expired since. */
 export function hasSignedIn() {
-  return wasAccepted;
+  return accepted !== null;
+}
+
+export function acceptedRights() {
+  return accepted;
+}
+
+export function isTokenRejected() {
+  return current.isRejected === true;
+}
+
+/** Call this after a 401. If a token that has worked was revoked, the page then stops saying what it may do. */
+export function checkRightsAgain() {
+  if (token.get() !== "" && current.role !== "none") load();
 }
 
 /** Returns how the history names the token's author, "(rejected)", or null if that is not known. */

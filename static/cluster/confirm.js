@@ -4,7 +4,7 @@ import { changeFailure, ErrorResponse, isRequestError, isUnauthorized, token } f
 import { $, element, onClick, setText, showMessage } from "../dom.js";
 import { focusNear } from "./focus.js";
 import { showNotice, showSuccess } from "./notice.js";
-import { askForToken } from "../token.js";
+import { askForToken, rejectionText } from "../token.js";
 import { untilNextToken } from "../token-requests.js";
 
 const WAITING = "Waiting for the cluster…";
@@ -82,7 +82,7 @@ async function apply() {
 function explain(current, error) {
   if (isUnauthorized(error)) {
     const isMissing = !token.get();
-    const text = untilNextToken(isMissing ? "This needs your token: enter it under Token, and try again." : "The node rejected this token.");
+    const text = untilNextToken(isMissing ? "This needs your token: enter it under Token, and try again." : rejectionText());
     if (!isOpen()) return fail(current, text); // The user closed the dialog, so don't move the focus.
     $("confirm-dialog").close();
     showNotice("bad", text);

@@ -2,6 +2,7 @@
 
 import { $, onClick, setText } from "../dom.js";
 import { showTexts } from "./diff-table.js";
+import { compareExpiries } from "./expiry.js";
 import { formatsOf } from "./formats.js";
 import { showKey } from "./names.js";
 import { focusInPanel, showPart } from "./panel.js";
@@ -27,7 +28,9 @@ export function showConflict(theirs, mine, mayBeOwn) {
   setText("conflict-title", titleOf(theirs, mine, mayBeOwn));
   setText("overwrite", theirs === null ? "Create it again" : "Overwrite theirs");
   setText("use-theirs", theirs === null ? "Discard mine" : "Use theirs");
-  showWarning($("conflict-warning"), theirs);
+  showWarning($("conflict-warning"), theirs, mine.keepsExpiry);
+  setText("conflict-expiry", compareExpiries(theirs, mine));
+  $("conflict-expiry").hidden = $("conflict-expiry").textContent === "";
   showDiff(theirs, mine);
   showPart("conflict");
   focusInPanel($("keep-editing"));

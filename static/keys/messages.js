@@ -2,9 +2,12 @@
 
 import { changeFailure, ErrorResponse, isOutcomeUnknown, isUnauthorized, token } from "../api.js";
 import { showMessage } from "../dom.js";
-import { hasSignedIn } from "../rights.js";
-import { askForToken, askToSignIn } from "../token.js";
+import { checkRightsAgain, hasSignedIn } from "../rights.js";
+import { askForToken, askToSignIn, rejectionText } from "../token.js";
 import { untilNextToken } from "../token-requests.js";
+
+/** After a save with an unknown outcome, no message may claim that nothing is saved. */
+export const EARLIER_SAVE = "Your earlier save may have taken effect.";
 
 /** Maps a place to the view that has nothing to show if a read for that place is refused. */
 const VIEW_OF = { tree: "keys", recent: "recent", locks: "locks", services: "services" };
@@ -53,18 +56,19 @@ export function isNotFound(error) {
 function needsToken(error, place, repeat) {
   if (token.get() && token.get() !== error.sentToken) {
     // The user has entered another token since the request was sent.
-    queueMicrotask(repeat);
+    setTimeout(repeat); // A failed write still locks the panel.
     return "";
   }
   waiting.set(place, repeat);
   rejectedToken = token.get();
+  checkRightsAgain();
   // If a token expires, the view stays, because the user may be in the middle of an edit.
   if (place in VIEW_OF && !hasSignedIn()) {
     askToSignIn(VIEW_OF[place]);
     return "";
   }
   if (mayTakeFocus(place)) askForToken();
-  if (rejectedToken) return untilNextToken("The node rejected this token. Enter the right one under Token.");
+  if (rejectedToken) return untilNextToken(`${rejectionText()} Enter another one under Token.`);
   return untilNextToken("This needs your token: enter it under Token. It is in the file “token” in your client folder.");
 }
 

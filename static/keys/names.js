@@ -6,8 +6,8 @@ import { WHITE_SPACE, withMasks } from "../values/stand-ins.js";
 /** Characters that are invisible, look like a blank, or change the direction of the text around them; and stand-ins. */
 const INVISIBLE =
   /[\0-\x08\x0b-\x1f\x7f-\xa0\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\u3164\p{Surrogate}\ufeff\uffa0\ufff9-\ufffb\u{e0000}-\u{e0fff}]/gu;
-/** INVISIBLE, plus a space at either end of a key. */
-const INVISIBLE_IN_KEYS = new RegExp(`${INVISIBLE.source}|^ | $`, "gu");
+/** INVISIBLE, plus a space at either end of a key, or at the end of a folder's name. */
+const INVISIBLE_IN_KEYS = new RegExp(`${INVISIBLE.source}|^ | $| (?=/)`, "gu");
 /** How many invisible characters per text are shown as code points. The rest are shown as U+FFFD. */
 const MAX_MARKS = 500;
 

@@ -2,6 +2,7 @@
 
 import { ErrorResponse, token } from "../api.js";
 import { $, element, setText } from "../dom.js";
+import { isTokenRejected, onRights } from "../rights.js";
 import { linkedKey } from "./link.js";
 import { spelledOut } from "./names.js";
 
@@ -18,6 +19,7 @@ export function startScope(callback) {
   $("keys-prefix").addEventListener("change", () => choose(prefixes[$("keys-prefix").selectedIndex]));
   // Another token may reach more.
   token.onSet(() => prefixes.length > 0 && use([], ""));
+  onRights(() => ($("keys-scope").hidden = prefixes.length === 0 || isTokenRejected()));
 }
 
 /** Returns the prefix of all keys that the view lists and watches. */

@@ -2,6 +2,7 @@
 
 import { isRequestError, listLocks } from "../api.js";
 import { $ } from "../dom.js";
+import { keysWithoutHistory } from "./folder-risks.js";
 import { showText } from "./names.js";
 import { count } from "../text.js";
 import { followSwitch, masked } from "../values/masks.js";
@@ -20,6 +21,12 @@ export function showTies(item) {
   shown = item;
   followSwitch($("ties"), () => showText($("ties"), tiesOf(item)));
   if (item.lease || item.expiresAt) readQueue(item);
+  else readHistoryRule(item);
+}
+
+async function readHistoryRule(item) {
+  item.lacksHistory = (await keysWithoutHistory([item.key]))?.length > 0;
+  if (item === shown && !$("editor").hidden && $("editor-key").hidden) showWarning($("editor-warning"), item);
 }
 
 async function readQueue(item) {
@@ -43,17 +50,24 @@ function tiesOf(item) {
 }
 
 /** Returns what the user must know before saving or deleting a key. Empty for an ordinary key. */
-export function warningFor(item, isDelete) {
-  if (isLock(item)) {
-    const effect = isDelete ? "Another client can then take it, while the holder may still be working. A job of “cloudctl lock” is ended." : "The holder keeps it, but may rely on its value.";
-    return `${tiesOf(item)} ${effect}`;
-  }
-  return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";
+export function warningFor(item, isDelete, keepsLock = true) {
+  return `${tieWarning(item, isDelete, keepsLock)} ${lossWarning(item)}`.trim();
+}
+
+function tieWarning(item, isDelete, keepsLock) {
+  if (!isLock(item)) return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";
+  if (isDelete) return `${tiesOf(item)} Another client can then take it, while the holder may still be working. A job of “cloudctl lock” is ended.`;
+  return `${tiesOf(item)} ${keepsLock ? "The holder keeps it, but may rely on its value." : "Overwriting replaces the holder’s value and expiry."}`;
+}
+
+function lossWarning(item) {
+  if (item.lease || item.expiresAt) return "The history keeps no value that expires, so the stored one would be lost for good.";
+  return item.lacksHistory ? "No history is kept for this key, so its stored value would be lost for good." : "";
 }
 
 /** Shows the warning before a save. `item` is null if the key does not exist. */
-export function showWarning(node, item) {
-  followSwitch(node, () => showText(node, item === null ? "" : warningFor(item, false)));
+export function showWarning(node, item, keepsLock) {
+  followSwitch(node, () => showText(node, item === null ? "" : warningFor(item, false, keepsLock)));
 }
 
 /** `lock` is an item of /locks. Its `holder` is the key's value. */

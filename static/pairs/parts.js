@@ -3,7 +3,6 @@
 import { element } from "../dom.js";
 import { changeBox, MAX_ROWS } from "../keys/diff-table.js";
 import { showKey, spelledOut } from "../keys/names.js";
-import { SHOWN_CHANGES } from "../keys/undo.js";
 import { count } from "../text.js";
 import { isSecretKey } from "../values/secrets.js";
 
@@ -96,12 +95,10 @@ function lacksValue(change) {
 }
 
 /**
- * Returns a sentence such as "2 new, 1 deleted.", and says if not all of these changes are shown.
+ * Returns a sentence such as "2 new, 1 deleted.".
  * @param {{number: number, what: string}[]} groups
  */
 export function tally(groups) {
-  const total = groups.reduce((sum, { number }) => sum + number, 0);
   const parts = groups.filter(({ number }) => number > 0).map(({ number, what }) => `${count(number)} ${what}`);
-  const cut = total > SHOWN_CHANGES ? ` Only the first ${SHOWN_CHANGES} are shown.` : "";
-  return `${parts.join(", ")}.${cut}`;
+  return `${parts.join(", ")}.`;
 }

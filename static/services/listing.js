@@ -1,10 +1,17 @@
-// Lists the records and stopping marks of all services, or other keys, as far as the token may read them.
+// Lists the records and stopping marks of all services, as far as the token may read them.
 
 import { getJson, READ_TIMEOUT_MS } from "../api.js";
 import { mayRead, ownPrefixes } from "../rights.js";
 import { SERVICES_PREFIX } from "./records.js";
 
 /** @import { Item } from "./records.js" */
+
+/**
+ * @typedef {object} Listing
+ * @property {Item[]} items
+ * @property {number} revision No part of the listing is from a later revision.
+ * @property {number} readAt When the read began, by `performance.now()`.
+ */
 
 /** The most that a node sends in one page. */
 const KEYS_PER_PAGE = 1000;
@@ -19,37 +26,31 @@ export function readablePrefixes(prefix) {
   return ownPrefixes().filter((/** @type {string} */ own) => own.startsWith(prefix));
 }
 
-/** @param {{isStale: boolean}} options A stale read does not ask the leader. */
-export function listRecords({ isStale }) {
-  return listReadable(SERVICES_PREFIX, { contains: "/lock/" }, isStale);
-}
-
 /**
- * Returns the keys under a prefix that the token may read.
- * @param {string} prefix
- * @param {Record<string, string>} parameters Further parameters of the listing.
- * @returns {Promise<Item[]>}
+ * @param {{isStale: boolean}} options A stale read does not ask the leader.
+ * @returns {Promise<Listing>}
  */
-export async function listReadable(prefix, parameters, isStale = false) {
-  const listings = await Promise.all(readablePrefixes(prefix).map((each) => listUnder(each, parameters, isStale)));
+export async function listRecords({ isStale }) {
+  const readAt = performance.now();
+  const pages = (await Promise.all(readablePrefixes(SERVICES_PREFIX).map((prefix) => pagesOf(prefix, isStale)))).flat();
   // The prefixes of a token may overlap, so a key can be in several listings.
-  return [...new Map(listings.flat().map((item) => [item.key, item])).values()];
+  const byKey = new Map(pages.flatMap(({ items }) => items).map((item) => [item.key, item]));
+  return { items: [...byKey.values()], revision: Math.max(0, ...pages.map(({ revision }) => revision)), readAt };
 }
 
 /**
  * @param {string} prefix
- * @param {Record<string, string>} parameters
  * @param {boolean} isStale
- * @returns {Promise<Item[]>}
+ * @returns {Promise<{items: Item[], revision: number}[]>}
  */
-async function listUnder(prefix, parameters, isStale) {
-  const query = new URLSearchParams({ prefix, ...parameters, limit: String(KEYS_PER_PAGE) });
+async function pagesOf(prefix, isStale) {
+  const query = new URLSearchParams({ prefix, contains: "/lock/", limit: String(KEYS_PER_PAGE) });
   if (isStale) query.set("stale", "true");
-  const items = [];
+  const pages = [];
   for (;;) {
     const page = await getJson(`kv?${query}`, AbortSignal.timeout(READ_TIMEOUT_MS));
-    items.push(...page.items);
-    if (page.next_cursor === null) return items;
+    pages.push(page);
+    if (page.next_cursor === null) return pages;
     query.set("cursor", page.next_cursor);
   }
 }

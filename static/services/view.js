@@ -14,8 +14,8 @@ import { listRecords, readablePrefixes } from "./listing.js";
 import { servicesIn } from "./overview.js";
 import { SERVICES_PREFIX } from "./records.js";
 
+/** @import { Listing } from "./listing.js" */
 /** @import { Service } from "./overview.js" */
-/** @import { Item } from "./records.js" */
 
 /** The pause between two reads while this view is shown, and while another view is. */
 const SHOWN_PAUSE_MS = 1000;
@@ -27,12 +27,7 @@ const MAX_NAMED = 3;
 
 /** @type {Service[]} */
 let services = [];
-/**
- * The keys from which `services` comes. Null if the last read has failed.
- * @type {Item[] | null}
- */
-let records = [];
-/** @type {(() => void)[]} */
+/** @type {((listing: Listing | null) => void)[]} */
 const listeners = [];
 let quickReads = { left: 0, areWanted: () => false };
 /** What the node has last told about itself. */
@@ -67,7 +62,11 @@ export function startServices() {
   return { onCluster };
 }
 
-/** @param {() => void} listener Called after each read of the records, even if it has failed. */
+/**
+ * Calls `listener` after each read of the records. It gets null if the read has failed, or if the
+ * node has no leader, and so may lack reports.
+ * @param {(listing: Listing | null) => void} listener
+ */
 export function onServices(listener) {
   listeners.push(listener);
 }
@@ -76,16 +75,13 @@ export function knownServices() {
   return services;
 }
 
-export function knownRecords() {
-  return records;
-}
-
 /**
  * For a short time, reads the records as often as the Services view does.
  * @param {() => boolean} areWanted
  */
 export function readOftenWhile(areWanted) {
   quickReads = { left: MAX_QUICK_READS, areWanted };
+  readIndex = null; // The node may not have told us of the save yet.
   if (areWanted()) restart();
 }
 
@@ -119,10 +115,12 @@ async function refresh() {
   try {
     if (isNeeded) {
       // The node's own copy is good enough for the header, and costs the leader nothing.
-      const items = await listRecords({ isStale: !isShown() || !hasLeader });
+      const listing = await listRecords({ isStale: !isShown() || !hasLeader });
       if (own !== restarts) return;
       readIndex = appliedIndex;
-      show(items);
+      show(listing);
+    } else {
+      listeners.forEach((listener) => listener({ items: [], revision: appliedIndex, readAt: performance.now() }));
     }
   } catch (error) {
     if (!isRequestError(error)) throw error;
@@ -137,10 +135,9 @@ async function refresh() {
   timer = setTimeout(refresh, isShown() || quickReads.left > 0 ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
 }
 
-/** @param {Item[] | null} items Null if the node has refused to show them. */
-function show(items) {
-  records = items;
-  services = servicesIn(items ?? []);
+/** @param {Listing | null} listing Null if the node has refused to show the records. */
+function show(listing) {
+  services = servicesIn(listing?.items ?? []);
   showInHeader(services.filter(({ needsAttention }) => needsAttention));
   showCards(services);
   const mayRead = readablePrefixes(SERVICES_PREFIX).length > 0;
@@ -149,15 +146,14 @@ function show(items) {
   byId("no-services-rights").hidden = mayRead;
   setText("services-count", services.length === 0 ? "" : summaryOf(services));
   showMessage("services-message", "none", "");
-  listeners.forEach((listener) => listener());
+  listeners.forEach((listener) => listener(node.hasLeader ? listing : null));
 }
 
 /** @param {Error} error */
 function showOutOfDate(error) {
   setText("services-count", "");
   showMessage("services-message", "bad", `The list is out of date. ${error.message}`);
-  records = null;
-  listeners.forEach((listener) => listener());
+  listeners.forEach((listener) => listener(null));
 }
 
 /** @param {ErrorResponse} error */

@@ -18,7 +18,7 @@ from tests.dashboard.support.injections import MARKER, TEXTS
 from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.support.pairs_page import apply, begin, open_keys, preview, values_in
 from tests.dashboard.support.real_node import TOKEN, send, stored, until_diff
-from tests.dashboard.support.services_page import FAILED, publish, publish_on_fakes, record, record_key
+from tests.dashboard.support.services_page import FAILED, publish, record, record_key
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns
@@ -30,8 +30,20 @@ REFUSED = {
     "reason": "'shop/pool' is wrong",
 }
 BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
+LONG_TTL_S = 3600
+"""With this TTL, a record counts as just written, however slow the machine is."""
+OLD = record(revision=1, newest_revision=1, checked_revision=1, applied_revision=1)
 WAITS = ["none", "Waiting for shop (0 of 1)…"]
-IS_CURRENT = ["ok", "shop is up to date (1 of 1)."]
+NO_EFFECT = [
+    "none",
+    "shop has read it, but reports no effect. "
+    "It may have had this value, another prefix may override it, or on_change may still be running.",
+]
+"""Also after the undo of a refused value: the program has never had other settings."""
+UNREAD = ["none", "The services cannot be read just now, so their state is unknown."]
+
+SKIP_SETTLING = "{ const now = performance.now.bind(performance); performance.now = () => now() + 6000; }"
+"""Puts the page's clock forward, so that the next records count as written long enough after the save."""
 
 COUNT_PAUSES = """{
     const {setTimeout} = window;
@@ -101,6 +113,27 @@ async def read_services_now(page: Page) -> None:
     await page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
 
+def report(node: Node, service: str, instance: str, value: bytes) -> None:
+    publish(node, service, instance, value, LONG_TTL_S)
+
+
+def applied(revision: int, instances: int = 1, service: str = "shop") -> list[str]:
+    return ["ok", f"{service}: {instances} of {instances} instances report that they have applied revision {revision}."]
+
+
+async def confirm(page: Page, node: Node, revision: int, instances: str = "a", service: str = "shop") -> None:
+    """Let the instances report that they have applied a revision."""
+    await page.evaluate(SKIP_SETTLING)
+    fields = dict.fromkeys(("revision", "newest_revision", "checked_revision", "applied_revision"), revision)
+    for instance in instances:
+        report(node, service, instance, record(**fields))
+    await read_services_now(page)
+
+
+def revision_in(message: str) -> int:
+    return int(message.rstrip(".").rpartition(" ")[2])
+
+
 async def open_pool(browser: Browser, node: Node) -> KeysPage:
     keys = await open_keys(browser, node)
     await keys.select("shop/pool")
@@ -130,7 +163,7 @@ async def test_a_refused_value_is_reported_and_undone_by_keyboard(node: Node, br
                 await page.press("Tab", SHIFT)
         await page.press("Enter")
         await keys.answer("yes")
-        await until_remarks(page, IS_CURRENT)
+        await until_remarks(page, NO_EFFECT)
         await page.until_text("value-text", "8")
         assert stored(node, "shop/pool")["value"] == "8"
         assert await page.focused() == "edit"
@@ -162,16 +195,16 @@ async def test_a_folder_names_its_refused_and_unknown_keys(node: Node, browser: 
 
         await page.click("pair-undo")
         await table.keys.answer("yes")
-        await until_remarks(page, IS_CURRENT, element="folder-services")
+        await until_remarks(page, NO_EFFECT, element="folder-services")
         await page.until("!document.getElementById('folder-rows').textContent.includes('colour')")
         assert await row_marks(page) == {}
         assert values_in(node, "shop/") == {"pool": "8", "host": "db-1"}
 
         await page.click("folder-edit")
         await table.change("pool", "9")
-        await table.save()
-        await until_remarks(page, IS_CURRENT, element="folder-services")
-        assert await level_of(page, "pair-outcome") == "ok"
+        saved = revision_in(await table.save())
+        await until_remarks(page, applied(saved), element="folder-services")
+        assert await level_of(page, "pair-outcome") == "none"
 
 
 @pytest_twisted.ensureDeferred
@@ -187,8 +220,8 @@ async def test_a_copy_and_a_rename_say_what_the_service_made_of_them(node: Node,
         assert await level_of(page, "pair-outcome") == "none", "“Copied” is not green"
         await page.click("pair-undo")
         await keys.answer("yes")
-        await until_remarks(page, IS_CURRENT, element="folder-services")
-        assert await level_of(page, "pair-outcome") == "ok"
+        await until_remarks(page, NO_EFFECT, element="folder-services")
+        assert await level_of(page, "pair-outcome") == "none"
 
         keys = await begin(browser, node, "rename", "shop/pool")
         await preview(keys, "staging/size")
@@ -218,7 +251,7 @@ async def test_a_version_that_is_put_back_is_refused_and_undone_by_keyboard(node
         assert await page.focused() == "key-undo"
         await page.press("Enter")
         await keys.answer("yes")
-        await until_remarks(page, IS_CURRENT)
+        await until_remarks(page, NO_EFFECT)
         assert stored(node, "shop/pool")["value"] == "9"
         assert await page.focused() == "history-back"
 
@@ -236,8 +269,8 @@ async def test_deleting_a_folder_says_what_the_service_made_of_it(node: Node, br
 
         await page.click("undo-folder")
         await keys.answer("yes")
-        await until_remarks(page, IS_CURRENT, element="delete-services")
-        assert await level_of(page, "folder-message") == "ok"
+        await until_remarks(page, NO_EFFECT, element="delete-services")
+        assert await level_of(page, "folder-message") == "none"
 
 
 @pytest.mark.parametrize("button", ["undo", "go-back"])
@@ -262,15 +295,15 @@ async def test_changes_says_what_the_service_made_of_an_undo(node: Node, browser
         await page.until("document.getElementById('question').open")
         assert await page.text("recent-services") == "", "the remarks disappear with their message"
         await keys.answer("yes")
-        await until_remarks(page, IS_CURRENT, element="recent-services")
-        assert await level_of(page, "recent-message") == "ok"
+        await until_remarks(page, NO_EFFECT, element="recent-services")
+        assert await level_of(page, "recent-message") == "none"
 
 
 @pytest_twisted.ensureDeferred
 async def test_a_large_undo_reports_a_service_beyond_its_preview(node: Node, browser: Browser) -> None:
     apply(node, "staging/", {"blog/title": "News", "shop/pool": "8"})
     revision = stored(node, "staging/shop/pool")["revision"]
-    publish(node, "shop", "a", record(prefixes=("staging/shop/",), revision=1, newest_revision=1, checked_revision=1))
+    report(node, "shop", "a", record(prefixes=("staging/shop/",), revision=1, newest_revision=1, checked_revision=1))
     keys = await open_keys(browser, node)
     page = keys.page
     await page.evaluate(CUT_PREVIEWS)
@@ -287,35 +320,25 @@ async def test_a_large_undo_reports_a_service_beyond_its_preview(node: Node, bro
 async def test_a_copy_that_skips_a_key_stays_a_warning(node: Node, browser: Browser) -> None:
     apply(node, "staging/", {"banner": "hello"})
     send(node, "PUT", "/kv/staging/session?ttl=1h", b"1")
-    publish(node, "shop", "a", record(checked_revision=10**6))
+    report(node, "shop", "a", OLD)
     keys = await begin(browser, node, "copy")
     await preview(keys, "shop/")
     await keys.page.click("pair-write")
-    await until_remarks(keys.page, IS_CURRENT, element="folder-services")
+    await until_remarks(keys.page, WAITS, element="folder-services")
     assert await level_of(keys.page, "pair-outcome") == "warn"
 
 
 @pytest_twisted.ensureDeferred
-async def test_only_a_check_after_the_save_counts(node: Node, browser: Browser) -> None:
-    before = stored(node, "shop/pool")["revision"]
-    publish(node, "shop", "a", record(revision=before, newest_revision=before, checked_revision=before))
+async def test_only_a_report_after_the_save_counts(node: Node, browser: Browser) -> None:
+    report(node, "shop", "a", OLD)
     keys = await open_pool(browser, node)
     page = keys.page
-
-    def confirm() -> None:
-        checked = send(node, "GET", "/kv?count")["revision"]
-        publish(node, "shop", "a", record(revision=before, newest_revision=before, checked_revision=checked))
-
-    await keys.edit("9")
-    await until_remarks(page, WAITS)
-    confirm()
-    await until_remarks(page, IS_CURRENT)
-    assert await level_of(page, "value-message") == "ok"
-
-    await keys.delete()
-    await until_remarks(page, WAITS)
-    confirm()
-    await until_remarks(page, IS_CURRENT)
+    for write in (lambda: keys.edit("9"), keys.delete):
+        revision = revision_in(await write())
+        await until_remarks(page, WAITS)
+        await confirm(page, node, revision)
+        await until_remarks(page, applied(revision))
+        assert await level_of(page, "value-message") == "none"
 
     await page.click("key-undo")
     await keys.answer("yes")
@@ -333,56 +356,59 @@ async def test_only_a_check_after_the_save_counts(node: Node, browser: Browser) 
 
     await keys.create("blog/title", "News")
     assert await page.text("key-remarks") == ""
-    assert await level_of(page, "value-message") == "ok"
+    assert await level_of(page, "value-message") == "none"
     assert not await keys.is_visible("key-undo")
 
 
 @pytest.mark.always
 @pytest_twisted.ensureDeferred
-async def test_a_refusal_outlasts_its_service_and_the_undo_waits_for_it(node: Node, browser: Browser) -> None:
+async def test_a_refusal_outlasts_its_service(node: Node, browser: Browser) -> None:
     keys = await open_pool(browser, node)
     page = keys.page
     refusal = ["bad", "shop has refused this: expected int"]
-    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv:
-        with kv.settings(Shop, "shop/", service="shop"):
-            await keys.edit("many")
-            await until_remarks(page, refusal)
-        await read_services_now(page)
-        await until_remarks(page, refusal, ["warn", "1 of 1 instances of shop has stopped since."])
-        assert await level_of(page, "value-message") == "none"
-
-        await page.click("key-undo")
-        await keys.answer("yes")
-        await until_remarks(page, ["none", "Waiting for shop, which no longer runs…"])
-        with kv.settings(Shop, "shop/", service="shop"):
-            await until_remarks(page, IS_CURRENT)
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        await keys.edit("many")
+        await until_remarks(page, refusal)
+    await read_services_now(page)
+    await until_remarks(page, refusal, ["bad", "shop: 1 of 1 instances stopped reporting."])
+    await page.click("key-undo")
+    await keys.answer("yes")
+    await page.until_text("value-text", "8")
 
 
 @pytest_twisted.ensureDeferred
 async def test_the_readers_are_those_of_the_moment_of_the_save(node: Node, browser: Browser) -> None:
-    publish(node, "blog", "a", record(**FAILED))
+    report(node, "blog", "a", record(**FAILED))
     keys = await open_pool(browser, node)
     page = keys.page
     await page.until_text("services-alert", "blog")
     await page.evaluate(HOLD_READS)
     send(node, "DELETE", f"/kv/{record_key('blog', 'a')}")
     for instance in "abc":
-        publish(node, "<b>shop", instance, record(checked_revision=10**6, newest_revision=1))
-    await keys.edit("9")
-    await until_remarks(page, ["ok", "<b>shop is up to date (3 of 3)."])
+        report(node, "<b>shop", instance, OLD)
+    revision = revision_in(await keys.edit("9"))
+    await confirm(page, node, revision, "abc", "<b>shop")
+    await until_remarks(page, applied(revision, 3, "<b>shop"))
 
     for instance in "ab":
         send(node, "DELETE", f"/kv/{record_key('<b>shop', instance)}")
-    await read_services_now(page)
-    await until_remarks(page, ["warn", "2 of 3 instances of <b>shop have stopped since."])
-    assert (await level_of(page, "key-services"), await level_of(page, "value-message")) == ("warn", "none")
+    await confirm(page, node, revision, "cde", "<b>shop")
+    await until_remarks(page, ["warn", "<b>shop: 2 of 3 instances stopped reporting. Started since: 2."])
+    assert await level_of(page, "key-services") == "warn"
     assert await keys.is_visible("key-undo")
 
-    for instance in "de":
-        publish(node, "<b>shop", instance, record(checked_revision=10**6, newest_revision=1))
-    await read_services_now(page)
-    await until_remarks(page, ["ok", "<b>shop is up to date (3 of 3)."])
-    assert await level_of(page, "value-message") == "ok"
+
+@pytest_twisted.ensureDeferred
+async def test_a_value_that_was_already_stored_has_no_roll(node: Node, browser: Browser) -> None:
+    report(node, "shop", "a", OLD)
+    keys = await open_pool(browser, node)
+    keys.page.expect_errors("status of 412")
+    await keys.begin_edit("9")
+    revision = send(node, "PUT", "/kv/shop/pool", b"9")["revision"]
+    await keys.click("save", "This value is already stored")
+    await confirm(keys.page, node, revision)
+    text = "The page does not know which instances ran before this change, so it cannot confirm them."
+    await until_remarks(keys.page, ["none", text])
 
 
 @pytest_twisted.ensureDeferred
@@ -396,29 +422,23 @@ async def test_an_error_in_on_change_is_amber_until_a_call_succeeds(node: Node, 
         revision = stored(node, "shop/pool")["revision"]
         warning = f"shop warns: on_change has raised ZeroDivisionError for revision {revision}"
         await until_remarks(keys.page, ["warn", warning])
-        assert await level_of(keys.page, "value-message") == "none"
-        await keys.edit("9")
-        await until_remarks(keys.page, IS_CURRENT)
+        await until_remarks(keys.page, applied(revision_in(await keys.edit("9"))))
 
 
-@pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest_twisted.ensureDeferred
-async def test_a_folder_says_that_a_saved_key_has_changed_since(node: Node, browser: Browser, method: str) -> None:
-    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
-        table = FolderPage(await open_keys(browser, node))
-        page = table.page
-        await table.follow_link("shop/")
-        await page.click("folder-edit")
-        await table.change("pool", "9")
-        await table.add("<i>", "red")
-        await table.save()
-        await page.until_text("folder-services", "No field of shop takes “<i>”.")
-        send(node, "PUT", "/kv/shop/host", b"db-2")
-        send(node, method, "/kv/shop/%3Ci%3E", b"blue" if method == "PUT" else b"")
-        await read_services_now(page)
-        changed = ["warn", "“<i>” has changed since. The services now get that later change instead of yours."]
-        await until_remarks(page, changed, IS_CURRENT, element="folder-services")
-        assert await level_of(page, "pair-outcome") == "none"
+async def test_a_later_change_ends_the_green_of_a_folder(node: Node, browser: Browser) -> None:
+    report(node, "shop", "a", OLD)
+    table = FolderPage(await open_keys(browser, node))
+    page = table.page
+    await table.follow_link("shop/")
+    await page.click("folder-edit")
+    await table.change("pool", "9")
+    saved = revision_in(await table.save())
+    await confirm(page, node, saved)
+    await until_remarks(page, applied(saved), element="folder-services")
+    later = send(node, "PUT", "/kv/shop/pool", b"10")["revision"]
+    await confirm(page, node, later)
+    await until_remarks(page, ["none", f"shop has read a later change, revision {later}."], element="folder-services")
 
 
 @pytest.mark.always
@@ -428,13 +448,13 @@ async def test_names_and_reasons_stay_text(browser: Browser, nodes: FakeNodes) -
     key = "shop/<img src=x>"
     nodes.put(key)
     fields = {"refused_keys": (key,), "refused_reasons": (hostile,), "checked_revision": 10**6}
-    publish_on_fakes(nodes, "<b>shop", "a", record(**REFUSED | fields))
+    nodes.put(record_key("<b>shop", "a"), record(**REFUSED | fields), ttl_ms=LONG_TTL_S * 1000)
     keys = await KeysPage.open_key(browser, nodes, key)
     page, expected = keys.page, f"<b>shop has refused this: {hostile}"
     await until_remarks(page, ["bad", expected])
     await keys.edit("other")
     await until_remarks(page, ["bad", expected])
-    publish_on_fakes(nodes, "<b>shop", "a", record(**REFUSED | fields, warning="<img src=y>"))
+    nodes.put(record_key("<b>shop", "a"), record(**REFUSED | fields, warning="<img src=y>"), ttl_ms=LONG_TTL_S * 1000)
     await read_services_now(page)
     await until_remarks(page, ["bad", expected], ["warn", "<b>shop warns: <img src=y>"])
     await FolderPage(keys).follow_link("shop/")
@@ -446,7 +466,7 @@ async def test_names_and_reasons_stay_text(browser: Browser, nodes: FakeNodes) -
 @pytest_twisted.ensureDeferred
 async def test_an_idle_view_sends_only_the_reads_of_the_header(node: Node, browser: Browser) -> None:
     before = stored(node, "shop/pool")["revision"]
-    publish(node, "shop", "a", record(**BLAMES_POOL, revision=1, newest_revision=before, checked_revision=before))
+    report(node, "shop", "a", record(**BLAMES_POOL, revision=1, newest_revision=before, checked_revision=before))
     keys = await open_pool(browser, node)
     page = keys.page
     await page.until(f"{FOLLOWING} && document.getElementById('last-change').textContent !== ''")
@@ -472,15 +492,20 @@ async def test_an_idle_view_sends_only_the_reads_of_the_header(node: Node, brows
     await assert_idle()
 
 
+@pytest.mark.parametrize(
+    "response", ["Promise.reject(new TypeError())", "new Promise(() => {})"], ids=["fails", "hangs"]
+)
 @pytest_twisted.ensureDeferred
-async def test_a_failed_read_withdraws_the_good_news(node: Node, browser: Browser) -> None:
-    publish(node, "shop", "a", record(checked_revision=10**6))
+async def test_green_ends_if_the_records_cannot_be_read(node: Node, browser: Browser, response: str) -> None:
+    report(node, "shop", "a", OLD)
     keys = await open_pool(browser, node)
     page = keys.page
-    await keys.edit("9")
-    await until_remarks(page, IS_CURRENT)
+    revision = revision_in(await keys.edit("9"))
+    await confirm(page, node, revision)
+    await until_remarks(page, applied(revision))
     await page.evaluate(
         "{ const {fetch} = window;"
-        "window.fetch = (path, options) => path.includes('rollout') ? Promise.reject(new TypeError()) : fetch(path, options) }"
+        f"window.fetch = (path, options) => path.includes('rollout') ? {response} : fetch(path, options) }}"
     )
-    await until_remarks(page, ["none", "The services cannot be read just now, so their state is unknown."])
+    await page.evaluate(SKIP_SETTLING)
+    await until_remarks(page, UNREAD)

@@ -286,9 +286,10 @@ async def test_the_header_names_the_token(browser: Browser, node: Node) -> None:
     keys = await open_view(browser, node, "cluster", new_token(node, name="deploy"))
     keys.page.expect_errors(UNAUTHORIZED)
     await keys.page.until_text("token-state", "deploy")
-    for token, shown in (("wrong", "(rejected)"), (TOKEN, "(admin)")):
-        await keys.enter_token(token)
-        await keys.page.until_text("token-state", shown)
+    await keys.switch_token("wrong")
+    await keys.page.until_text("token-state", "(rejected)")
+    await keys.enter_token(TOKEN)
+    await keys.page.until_text("token-state", "(admin)")
 
 
 @pytest.mark.always

@@ -133,3 +133,24 @@ async def test_it_warns_of_what_the_history_has_lost(node: Node, browser: Browse
     assert "may delete the only copy" in warning
     await keys.click("answer-yes", "“lost/” went back", "recent-message")
     assert values_in(node, "lost/") == {"host": "db1", "old/pool": "20"}
+
+
+@pytest.mark.parametrize("is_limited", [False, True], ids=["administrator", "limited token"])
+@pytest_twisted.ensureDeferred
+async def test_the_question_names_a_rename_into_the_folder(node: Node, browser: Browser, is_limited: bool) -> None:
+    folder = f"renamed-{is_limited}/"
+    apply(node, "legacy/", {"host": "db1"})
+    good = apply(node, folder, {"pool": "5"})
+    moved = send(node, "POST", f"/copy?source=legacy/&target={folder}db/&move")["revision"]
+    apply(node, folder, {"pool": "6", "db/host": "db1"})
+    token = new_token(node, name="renamer", prefixes=[folder]) if is_limited else TOKEN
+    keys = await open_changes(browser, node, folder, token)
+    page = keys.page
+    await page.click(f"go-back-{good}")
+    await page.until_text("question-warning", "may delete the only copy of a value. Undo that revision first.")
+    assert (await page.text("question-warning")).startswith(f"Revision {moved} ")
+    assert ("“legacy/host”" in await page.text("question-warning")) is not is_limited
+    await keys.answer("no")
+    await page.click(f"go-back-{moved}")
+    await page.until_text("question-title", f"revision {moved}?")
+    assert await page.text("question-warning") == ""

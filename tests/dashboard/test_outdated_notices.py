@@ -100,8 +100,9 @@ async def test_a_request_for_a_token_goes_once_another_token_is_entered(
     assert await page.text("members-message") == ""
     await click_on_card(page, "Make node2 the leader")
     await confirm(page, "The node rejected this token.")
+    await page.until_text("token-state", "(rejected)")
     await KeysPage(page).enter_token("wrong")
-    assert await page.text("members-message") == "The node rejected this token."
+    assert (await page.text("members-message")).startswith("The node rejected this token.")
     await KeysPage(page).enter_token("secret")
     assert await page.text("members-message") == ""
     page.expect_errors("status of 401")

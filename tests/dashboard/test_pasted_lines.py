@@ -180,3 +180,15 @@ async def test_lines_from_the_keyboard_of_a_phone_leave_a_typed_row_alone(node: 
     await table.page.type("typed")
     await table.page.type("A=1\nB=2")
     assert (await table.fields())[-6:] == ["typed", "", "A", "1", "B", "2"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_paste_knows_the_keys_beyond_the_table(node: Node, browser: Browser) -> None:
+    flags = {f"A{number:04}": "on" for number in range(1600)}
+    apply(node, "shop/", SHOP | flags)
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    await paste(table.page, "DB_HOST=db2\ndb__port=1\nLEVEL=debug\nPOOL=10\nDBHOST=new\n")
+    await table.keys.message("Pasted: 1 new, 3 changed, 1 unchanged.", "folder-problem")
+    await table.save("Saved 4 keys")
+    assert values_in(node, "shop/db/") == {"host": "db2", "port": "1"}

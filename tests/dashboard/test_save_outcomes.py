@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import json
+import random
 from typing import Any
 
+import pytest
 import pytest_twisted
 from attrs import field, frozen
 
@@ -16,20 +19,20 @@ from tests.dashboard.support.services_page import FAILED, record, record_key
 SAVED_AT = 50
 """``record`` has checked at this revision."""
 SAVE = {"keys": ["shop/pool"], "revision": SAVED_AT}
-FOLDER_SAVE = {"keys": ["shop/host", "shop/pool"], "folder": "shop/"}
 
-Records = list[dict[str, str]]
+WRITES = itertools.count(SAVED_AT + 1)
 
-CURRENT: dict[str, Any] = {}
+Records = list[dict[str, Any]]
+
+CURRENT: dict[str, Any] = dict.fromkeys(("revision", "newest_revision", "applied_revision"), SAVED_AT)
 OLD = {"checked_revision": SAVED_AT - 1}
+UNAFFECTED = {"applied_revision": 12}
 SILENT = {"expires_in_s": 29}
 OVERDUE = {"expires_in_s": 44}
 STOPPED = {"state": InstanceState.STOPPED}
 STARTING = {"state": InstanceState.STARTING}
 ON_TRIAL = {"state": InstanceState.ON_TRIAL}
 WAITING = {"state": InstanceState.WAITING}
-RUN = {"newest_id": "5f3a"}
-"""Only ``cloudctl run`` fills this field."""
 DOWN = {"state": InstanceState.DOWN, "reason": "status 1", "has_ended": True}
 REFUSED = {"state": InstanceState.REFUSED, "has_failed": True, "reason": "'shop/pool' is wrong"}
 BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
@@ -42,25 +45,34 @@ RAISED = {"warning": "on_change has raised KeyError for revision 50"}
 REFUSES = "bad: shop has refused this: expected int"
 IGNORES = "No field of shop takes this key"
 WARNS = "warn: shop warns: 'shop/pool' is odd"
-ONLY_ONE_STOPPED = "warn: 1 of 1 instances of shop has stopped since."
-CHANGED = "warn: “pool” has changed since. The services now get that later change instead of yours."
+WAITS = "none: Waiting for shop (0 of 1)…"
+DEAD = "bad: shop: 1 of 1 instances stopped reporting."
+REPLACED = "warn: shop: 1 of 1 instances stopped reporting. Started since: 1."
+NO_EFFECT = "none: shop has read it, but reports no effect."
 
 
-def item(service: str, instance: str, expires_in_s: int = 55, **fields: Any) -> dict[str, str]:
-    return {"key": record_key(service, instance), "value": record(**fields).decode(), "expires_in": f"{expires_in_s}s"}
+def item(service: str, instance: str, expires_in_s: int = 55, **fields: Any) -> dict[str, Any]:
+    """Return a record as a listing has it. Each call stands for another write."""
+    key, value = record_key(service, instance), record(**fields).decode()
+    return {"key": key, "value": value, "expires_in": f"{expires_in_s}s", "revision": next(WRITES)}
 
 
 def shop(**instances: dict[str, Any]) -> Records:
     return [item("shop", name, **fields) for name, fields in instances.items()]
 
 
-def up_to_date(instances: int) -> str:
-    return f"ok: shop is up to date ({instances} of {instances})."
+def applied(instances: int, service: str = "shop", level: str = "ok") -> str:
+    return (
+        f"{level}: {service}: {instances} of {instances} instances report that they have applied revision {SAVED_AT}."
+    )
 
 
 ONE = shop(a=OLD)
 TWO = shop(a=OLD, b=OLD)
 THREE = shop(a=OLD, b=OLD, c=OLD)
+WITH_BLOG = [item("blog", "a", **OLD), *ONE]
+BLOG = item("blog", "a", **CURRENT)
+EUROPE = ("eu/", "eu/prod/shop/", "eu/production/")
 
 
 @frozen
@@ -68,32 +80,48 @@ class Outcome:
     before: Records
     """The records at the moment of the save."""
     reads: dict[int, Records]
-    """The records that the page reads later, by the seconds since the save."""
+    """The records that the page reads later, by the seconds since the save. They are 5 s old by default."""
     remarks: list[str]
     """What the page then says. The levels bad, warn, ok and none are red, amber, green and grey."""
     marks: list[str] | None = None
     """What the key's panel says to somebody who opens it later. None is not checked."""
     save: dict[str, Any] = field(factory=dict)
-    changed_keys: list[str] = field(factory=list)
 
 
 OUTCOMES = {
     # Progress
-    "taken": Outcome(TWO, {1: shop(a=CURRENT, b=CURRENT, z=STOPPED)}, [up_to_date(2)], []),
-    "taken by one so far": Outcome(TWO, {1: shop(a=CURRENT, b=OLD)}, ["none: Waiting for shop (1 of 2)…"], []),
-    "perhaps overridden": Outcome(
+    "applied": Outcome(TWO, {10: shop(a=CURRENT, b=CURRENT, z=STOPPED)}, [applied(2)], []),
+    "applied by one so far": Outcome(TWO, {10: shop(a=CURRENT, b=OLD)}, ["none: Waiting for shop (1 of 2)…"], []),
+    "reported too soon after the save": Outcome(ONE, {9: shop(a=CURRENT)}, [WAITS]),
+    "reported too soon, and the TTL has stood still": Outcome(ONE, dict.fromkeys((6, 12), shop(a=CURRENT)), [WAITS]),
+    "no effect": Outcome(
         ONE,
-        {1: shop(a={"prefixes": ("all/", "shop/", "eu/shop/")})},
-        [f"{up_to_date(1)} It also reads “eu/shop/”, which may override this key."],
+        {10: shop(a=UNAFFECTED)},
+        [f"{NO_EFFECT} It may have had this value, another prefix may override it, or on_change may still be running."],
     ),
+    "release 0.19": Outcome(ONE, {10: shop(a={})}, [f"{NO_EFFECT} Programs with minicloud 0.19 or older report none."]),
+    "a later change": Outcome(
+        ONE,
+        {10: shop(a=CURRENT | {"newest_revision": 60, "checked_revision": 60})},
+        ["none: shop has read a later change, revision 60."],
+    ),
+    "a malformed record": Outcome(
+        [*ONE, item("shop", "b") | {"value": "?"}],
+        {10: [*shop(a=CURRENT), item("shop", "b") | {"value": "?"}]},
+        ["none: Waiting for shop (1 of 2)… Instances: 1 unknown."],
+    ),
+    "another service has yet to report": Outcome(
+        WITH_BLOG, {10: [BLOG, *ONE]}, [applied(1, "blog", level="none"), WAITS]
+    ),
+    "another service has died": Outcome(WITH_BLOG, {10: [BLOG]}, [DEAD, applied(1, "blog", level="none")]),
     "expires": Outcome(
-        ONE, {1: shop(a=CURRENT)}, ["warn: shop ignores this key, because it expires."], save={"expires": True}
+        ONE, {10: shop(a=CURRENT)}, ["warn: shop ignores this key, because it expires."], save={"expires": True}
     ),
     "read by nobody": Outcome(shop(a=FAILED | {"prefixes": ("blog/",)}), {1: []}, [], []),
     "a folder concerns the services above and below it": Outcome(
-        [],
-        {1: [item(name, "a", prefixes=(name,)) for name in ("eu/", "eu/prod/shop/", "eu/production/")]},
-        ["ok: eu/ is up to date (1 of 1).", "ok: eu/prod/shop/ is up to date (1 of 1)."],
+        [item(name, "a", prefixes=(name,)) for name in EUROPE],
+        {10: [item(name, "a", prefixes=(name,), **CURRENT) for name in EUROPE]},
+        [applied(1, "eu/"), applied(1, "eu/prod/shop/")],
         save={"keys": [], "folder": "eu/prod/", "prefix": "eu/prod/"},
     ),
     # Failures
@@ -118,36 +146,30 @@ OUTCOMES = {
         {1: shop(a=BLAMES_PORT | {"revision": SAVED_AT})},
         ["bad: shop has refused “shop/port”: expected int That happened after your change."],
     ),
-    "refused by release 0.17, which names no key": Outcome(
-        ONE,
-        {1: shop(a=REFUSED)},
-        [
-            "bad: shop reports “refused” (1 of 1). "
-            "Still serves with earlier settings. The newest are invalid: 'shop/pool' is wrong"
-        ],
-        [],
+    "refused by cloudctl run, which names no key": Outcome(
+        ONE, {1: shop(a=REFUSED)}, ["bad: shop reports “refused” (1 of 1). 'shop/pool' is wrong"], []
     ),
     "down": Outcome(
-        TWO, {1: shop(a=CURRENT, b=DOWN)}, ["bad: shop reports “down” (1 of 2). Does not serve: status 1"], []
+        TWO,
+        {1: shop(a=CURRENT, b=DOWN)},
+        ["bad: shop reports “down” (1 of 2). status 1", "warn: shop: 1 of 2 instances stopped reporting."],
+        [],
     ),
     # Keys without a field
     "ignored": Outcome(ONE, {1: shop(a=IGNORES_POOL)}, [f"warn: {IGNORES}."], [f"warn: {IGNORES}."]),
     "ignored by some": Outcome(
         THREE,
-        {1: shop(a=IGNORES_POOL, b=CURRENT, c=CURRENT)},
-        [up_to_date(3), f"warn: {IGNORES} (1 of 3)."],
+        {10: shop(a=IGNORES_POOL, b=CURRENT, c=CURRENT)},
+        [f"warn: {IGNORES} (1 of 3).", "none: Waiting for shop (2 of 3)…"],
         [f"warn: {IGNORES} (1 of 3)."],
     ),
     "taken by another service": Outcome(
-        ONE,
-        {1: [item("blog", "a"), *shop(a=IGNORES_POOL)]},
-        ["ok: blog is up to date (1 of 1).", f"none: {IGNORES}."],
-        [f"none: {IGNORES}."],
+        WITH_BLOG, {10: [BLOG, *shop(a=IGNORES_POOL)]}, [f"none: {IGNORES}.", applied(1, "blog")], [f"none: {IGNORES}."]
     ),
     "misspelt": Outcome(
-        ONE,
-        {1: [item("blog", "a"), *shop(a=IGNORES_POOL | HINTS_AT_POOL)]},
-        ["ok: blog is up to date (1 of 1).", f"warn: {IGNORES}. 'shop/pool' is odd"],
+        WITH_BLOG,
+        {10: [BLOG, *shop(a=IGNORES_POOL | HINTS_AT_POOL)]},
+        [f"warn: {IGNORES}. 'shop/pool' is odd", applied(1, "blog", level="none")],
         [f"warn: {IGNORES}. 'shop/pool' is odd"],
     ),
     # Warnings
@@ -158,140 +180,65 @@ OUTCOMES = {
     "an earlier warning of this key": Outcome(
         shop(a=OLD | HINTS_AT_POOL), {1: shop(a=HINTS_AT_POOL)}, [WARNS], [WARNS]
     ),
-    "an earlier warning of a key with a backslash": Outcome(
-        shop(a=OLD | {"warning": repr("shop/it's\\")}),
-        {1: shop(a={"warning": repr("shop/it's\\")})},
-        ["warn: shop warns: " + repr("shop/it's\\")],
-        save={"keys": ["shop/it's\\"]},
-    ),
     "an earlier warning of another key": Outcome(
         shop(a=OLD | HINTS_AT_OTHER),
-        {1: shop(b=HINTS_AT_OTHER)},
-        [f"{up_to_date(1)} It has an earlier warning: 'shop/pool_size' is odd"],
+        {10: shop(a=CURRENT | HINTS_AT_OTHER)},
+        ["warn: shop warns: 'shop/pool_size' is odd"],
         [],
     ),
-    "a new warning beside an earlier one": Outcome(
-        shop(a=OLD | HINTS_AT_OTHER),
-        {1: shop(a={"warning": f"{RAISED['warning']}; {HINTS_AT_OTHER['warning']}"})},
-        [f"warn: shop warns: {RAISED['warning']}"],
+    "a hint at a key with a backslash": Outcome(
+        ONE,
+        {1: shop(a={"warning": repr("shop/it's\\"), "unknown_keys": ("shop/it's\\",)})},
+        [f"warn: {IGNORES}. " + repr("shop/it's\\")],
+        save={"keys": ["shop/it's\\"]},
     ),
     # Stops
     "two of three crash": Outcome(
-        THREE, {1: shop(a=CURRENT, b=STOPPED)}, ["warn: 2 of 3 instances of shop have stopped since."], []
+        THREE, {10: shop(a=CURRENT, b=STOPPED)}, ["warn: shop: 2 of 3 instances stopped reporting."], []
     ),
-    "killed": Outcome(ONE, {1: shop(a=CURRENT), 31: shop(a=SILENT)}, [ONLY_ONE_STOPPED]),
-    "cut off for a while": Outcome(ONE, {31: shop(a=SILENT), 40: shop(a=CURRENT)}, [up_to_date(1)]),
-    "stopped before the save": Outcome(
-        shop(a=OLD, b=STOPPED, c=OLD | SILENT, d=OLD | DOWN), {60: shop(a=CURRENT)}, [up_to_date(1)]
-    ),
+    "killed": Outcome(ONE, {10: shop(a=CURRENT), 21: shop(a=CURRENT | OVERDUE)}, [DEAD]),
+    "cut off for a while": Outcome(ONE, {31: shop(a=SILENT), 40: shop(a=CURRENT)}, [applied(1)]),
+    "ended before the save": Outcome(shop(a=OLD, b=STOPPED, c=OLD | DOWN), {60: shop(a=CURRENT)}, [applied(1)]),
     "silent before the save": Outcome(
-        shop(a=OLD, b=OLD | SILENT),
-        {1: shop(a=CURRENT, b=BLAMES_POOL | SILENT)},
-        ["none: Waiting for shop (1 of 2)… Instances: 1 silent."],
-        [],
+        shop(a=OLD, b=OLD | SILENT), {60: shop(a=CURRENT)}, ["warn: shop: 1 of 2 instances stopped reporting."]
     ),
     "restarting is no stop": Outcome(
         THREE,
         {1: shop(a=STARTING, b=ON_TRIAL, c=WAITING)},
         ["none: Waiting for shop (0 of 3)… Instances: 1 starting, 1 on trial, 1 waiting."],
     ),
-    "a replacement is on trial": Outcome(
-        ONE, {1: shop(b=ON_TRIAL)}, [ONLY_ONE_STOPPED, "none: Waiting for shop (0 of 1)… Instances: 1 on trial."]
-    ),
-    "a deploy that stops first": Outcome(TWO, {1: [], 9: shop(c=CURRENT, d=CURRENT)}, [up_to_date(2)]),
-    "a deploy that starts first, and kills": Outcome(
-        ONE, {1: shop(a=CURRENT, b=CURRENT), 40: shop(a=SILENT, b=CURRENT)}, [up_to_date(1)]
-    ),
-    "a deploy that has killed before the save": Outcome(
-        shop(a=OLD | OVERDUE, b=OLD),
-        {1: shop(a=OLD | OVERDUE, b=CURRENT), 15: shop(a=OLD | SILENT, b=CURRENT), 45: shop(b=CURRENT)},
-        [up_to_date(1)],
-    ),
-    "a deploy that ends late": Outcome(ONE, {110: [], 121: [], 200: shop(b=CURRENT)}, [up_to_date(1)]),
-    "a crash loop": Outcome(ONE, {1: [], 5: shop(b=CURRENT), 9: shop(c=CURRENT)}, [ONLY_ONE_STOPPED]),
-    "a crash loop that leaves its records": Outcome(
+    "a stop much later": Outcome(ONE, {10: shop(a=CURRENT), 999: []}, [DEAD]),
+    # Later instances
+    "a deploy, or a crash loop": Outcome(ONE, {1: [], 99: shop(b=CURRENT)}, [REPLACED]),
+    "a further instance": Outcome(ONE, {10: shop(a=CURRENT, b=CURRENT)}, [applied(1)]),
+    "a further instance is killed": Outcome(
         ONE,
-        {9: shop(a=OLD, b=CURRENT), 31: shop(a=OLD | SILENT, b=OVERDUE, c=CURRENT)},
-        [ONLY_ONE_STOPPED],
+        {30: shop(a=CURRENT, b=CURRENT | OVERDUE)},
+        ["warn: shop: 1 of 1 later instances stopped reporting.", applied(1, level="none")],
     ),
-    "one late write is no stop": Outcome(ONE, {1: shop(a=CURRENT), 17: shop(a=OVERDUE)}, [up_to_date(1)]),
-    "a slow crash loop": Outcome(ONE, {1: [], 121: [], 130: shop(b=CURRENT), 140: []}, [ONLY_ONE_STOPPED]),
-    "a service that starts later, and crashes": Outcome([], {1: shop(a=CURRENT), 5: []}, [ONLY_ONE_STOPPED]),
-    "a stop stays": Outcome(ONE, {1: [], 121: [], 999: []}, [ONLY_ONE_STOPPED]),
-    "a stop while the tab was hidden": Outcome(ONE, {1: shop(a=CURRENT), 999: []}, [ONLY_ONE_STOPPED]),
-    "a stop after two minutes": Outcome(TWO, {121: shop(a=CURRENT, b=CURRENT), 125: shop(a=CURRENT)}, [up_to_date(1)]),
-    "a replacement stops after two minutes": Outcome(ONE, {121: shop(b=CURRENT), 125: []}, []),
-    "a late stop without a response": Outcome(
-        ONE, {121: shop(a=WAITING), 125: []}, ["none: Waiting for shop, which no longer runs…"]
-    ),
-    # With --rolling, an instance deletes its record when it runs with the newest settings
-    "rolling, passed": Outcome(
-        [], {1: shop(a=RUN | ON_TRIAL, b=RUN | WAITING), 11: shop(b=RUN | ON_TRIAL), 21: []}, []
-    ),
-    "rolling, passed after a failure": Outcome([], {1: shop(a=RUN | FAILED), 99: []}, []),
-    "rolling, stopped": Outcome([], {1: shop(a=RUN | ON_TRIAL), 5: shop(a=RUN | STOPPED), 65: []}, [ONLY_ONE_STOPPED]),
-    "rolling, killed": Outcome(
-        [], {1: shop(a=RUN | ON_TRIAL), 31: shop(a=RUN | ON_TRIAL | SILENT), 61: []}, [ONLY_ONE_STOPPED]
-    ),
-    "rolling, down": Outcome(
-        [], {1: shop(a=RUN | DOWN), 99: []}, [ONLY_ONE_STOPPED, "bad: shop reports “down” (1 of 1). status 1"]
-    ),
-    "an instance that was listed as current is not rolling": Outcome(
-        shop(a=RUN | OLD), {1: shop(a=RUN | ON_TRIAL), 99: []}, [ONLY_ONE_STOPPED]
-    ),
+    "a service that starts later": Outcome([], {10: shop(a=CURRENT)}, []),
+    "a service that starts later, and refuses": Outcome([], {10: shop(a=BLAMES_POOL)}, [REFUSES]),
     # A failure, and then a stop
-    "refused, and stopped much later": Outcome(ONE, {999: shop(a=BLAMES_POOL), 1003: []}, [ONLY_ONE_STOPPED, REFUSES]),
+    "refused, and stopped": Outcome(ONE, {1: shop(a=BLAMES_POOL), 5: []}, [REFUSES, DEAD]),
     "refused, and killed": Outcome(
-        ONE, {1: shop(a=BLAMES_POOL), 31: shop(a=BLAMES_POOL | SILENT)}, [ONLY_ONE_STOPPED, REFUSES], []
-    ),
-    "failed, and stopped": Outcome(
-        ONE,
-        {1: shop(a=FAILED), 5: shop(a=STOPPED)},
-        [ONLY_ONE_STOPPED, "bad: shop reports “failed” (1 of 1). the program ended with status 1"],
+        ONE, {1: shop(a=BLAMES_POOL), 31: shop(a=BLAMES_POOL | SILENT)}, [REFUSES, DEAD], []
     ),
     "refused by a new instance that stops": Outcome(
         ONE,
-        {1: shop(a=CURRENT, b=BLAMES_POOL), 5: shop(a=CURRENT)},
+        {1: shop(a=CURRENT, b=BLAMES_POOL), 10: shop(a=CURRENT)},
         ["bad: shop has refused this (1 of 2): expected int"],
     ),
-    "refused, and taken by a new release": Outcome(
-        ONE, {1: shop(a=BLAMES_POOL), 5: [], 999: shop(b=CURRENT)}, [up_to_date(1)]
-    ),
-    "refused, taken after all, and stopped": Outcome(
-        ONE, {1: shop(a=BLAMES_POOL), 11: shop(a=CURRENT), 15: []}, [ONLY_ONE_STOPPED]
-    ),
-    # Later changes
-    "changed since": Outcome(
-        ONE,
-        {1: shop(a=BLAMES_POOL), 5: shop(a=CURRENT)},
-        [CHANGED],
-        save=FOLDER_SAVE | {"keys": ["shop/pool"]},
-        changed_keys=["shop/pool"],
-    ),
-    "corrected after the service has stopped": Outcome(
-        ONE, {1: shop(a=BLAMES_POOL), 5: []}, [CHANGED, ONLY_ONE_STOPPED], save=FOLDER_SAVE, changed_keys=["shop/pool"]
-    ),
-    "the later change is refused": Outcome(
-        ONE,
-        {1: shop(a=BLAMES_POOL | {"revision": SAVED_AT})},
-        [CHANGED, "bad: shop has refused “pool”: expected int That happened after your change."],
-        save=FOLDER_SAVE,
-        changed_keys=["shop/pool"],
-    ),
+    "refused, and taken after all": Outcome(ONE, {1: shop(a=BLAMES_POOL), 11: shop(a=CURRENT)}, [applied(1)]),
 }
 
-JUDGE = """Promise.all(["remarks", "overview", "readers"].map((name) => import(`/static/services/${name}.js`)))
-    .then(([{marksOf, remarksOn}, {servicesIn}, {ReadersOfSave}]) => {
+JUDGE = """Promise.all(["remarks", "overview", "roll", "verdict"].map((name) => import(`/static/services/${name}.js`)))
+    .then(([{marksOf}, {servicesIn}, {Roll}, {verdictOn}]) => {
         const texts = (remarks) => remarks.map(({level, text, detail}) => `${level}: ${text} ${detail ?? ""}`.trim());
-        window.judge = (save, before, reads, changedKeys) => {
-            const readers = new ReadersOfSave(save, servicesIn(before, save.revision), new Map());
-            for (const [seconds, items] of reads) readers.update(servicesIn(items, save.revision), 1000 * seconds);
-            const [, last] = reads.at(-1);
-            return [
-                texts(remarksOn(last, save, readers.byService, changedKeys)),
-                texts(marksOf(servicesIn(last), {key: "shop/pool", revision: save.revision})),
-            ];
+        window.verdicts = (save, before, reads) => {
+            const roll = new Roll(save, servicesIn(before, save.revision));
+            return reads.map(([seconds, items]) => texts(verdictOn(save, roll.call(servicesIn(items, save.revision), seconds))));
         };
+        window.marks = (items, revision) => texts(marksOf(servicesIn(items), {key: "shop/pool", revision}));
     })"""
 
 
@@ -300,7 +247,69 @@ async def test_the_remarks_say_only_what_the_records_prove(browser: Browser, nod
     page = await browser.open(nodes.url())
     await page.evaluate(JUDGE)
     for name, outcome in OUTCOMES.items():
-        arguments = [SAVE | outcome.save, outcome.before, list(outcome.reads.items()), outcome.changed_keys]
-        remarks, marks = await page.evaluate(f"judge(...{json.dumps(arguments)})")
-        assert remarks == outcome.remarks, name
+        reads = list(outcome.reads.items())
+        verdicts = await page.evaluate(f"verdicts(...{json.dumps([SAVE | outcome.save, outcome.before, reads])})")
+        assert verdicts[-1] == outcome.remarks, name
+        marks = await page.evaluate(f"marks({json.dumps(reads[-1][1])}, {SAVED_AT})")
         assert outcome.marks is None or marks == outcome.marks, name
+
+
+INSTANCES = [(service, instance) for service in ("blog", "shop") for instance in "abc"]
+FLAWS = [
+    *({"state": state} for state in InstanceState if state is not InstanceState.CURRENT),
+    *({"applied_revision": revision} for revision in (0, SAVED_AT - 1, SAVED_AT + 1)),
+    {"newest_revision": SAVED_AT + 1, "checked_revision": SAVED_AT + 1},
+    OLD,
+    RAISED,
+    BLAMES_POOL,
+    DOWN,
+    {"prefixes": ("other/",)},
+]
+
+
+def random_records(rng: random.Random, instances: list[tuple[str, str]]) -> Records:
+    """Most records are flawless, so that a single flaw often decides."""
+    records = []
+    for instance in instances:
+        fields = CURRENT | (rng.choice(FLAWS) if rng.random() < 0.15 else {})
+        age_s = rng.choice([14, 15, 16, 30, 59]) if rng.random() < 0.1 else rng.randrange(11)
+        if rng.random() < 0.95:
+            records.append(item(*instance, expires_in_s=60 - age_s, **fields))
+    return records
+
+
+def is_evidence(listed: dict[str, Any] | None, now_s: int) -> bool:
+    if listed is None:
+        return False
+    fields, age_s = json.loads(listed["value"]), 60 - int(listed["expires_in"].rstrip("s"))
+    has_applied = fields["applied_revision"] == SAVED_AT <= fields["checked_revision"]
+    return fields["state"] == "current" and not fields["warning"] and has_applied and age_s < 15 and now_s - age_s >= 5
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest_twisted.ensureDeferred
+async def test_random_records_are_never_green_without_all_the_evidence(
+    browser: Browser, nodes: FakeNodes, seed: int
+) -> None:
+    rng = random.Random(seed)
+    histories = []
+    for _ in range(500):
+        roll = rng.sample(INSTANCES, rng.randrange(4))
+        before = [item(*instance, expires_in_s=rng.randrange(1, 61), **OLD) for instance in roll]
+        later = [instance for instance in INSTANCES if instance not in roll and rng.random() < 0.2]
+        times = sorted(rng.sample([*range(20), 60, 121, 999], 4))
+        histories.append((before, [(now_s, random_records(rng, roll + later)) for now_s in times]))
+
+    page = await browser.open(nodes.url())
+    await page.evaluate(JUDGE)
+    results = await page.evaluate(f"{json.dumps(histories)}.map((each) => verdicts({json.dumps(SAVE)}, ...each))")
+    greens = 0
+    for (before, reads), verdicts in zip(histories, results, strict=True):
+        for (now_s, records), remarks in zip(reads, verdicts, strict=True):
+            if any(remark.startswith("ok") for remark in remarks):
+                greens += 1
+                by_key = {listed["key"]: listed for listed in records}
+                assert before, (reads, remarks)
+                assert all(is_evidence(by_key.get(listed["key"]), now_s) for listed in before), (before, now_s, records)
+                assert all(remark.startswith("ok") for remark in remarks), remarks
+    assert greens > 100, "the histories reach green"

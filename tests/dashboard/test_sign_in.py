@@ -155,3 +155,63 @@ async def test_an_edit_stays_in_sight_when_the_token_ends(browser: Browser, node
     await keys.enter_token(TOKEN)
     await keys.click("save", "Created")
     assert stored(node, "draft")["value"] == "typed"
+
+
+async def open_as(browser: Browser, node: Node, key: str, token: str = TOKEN) -> KeysPage:
+    keys = await open_view(browser, node, f"keys/{key}", token)
+    await keys.wait_for("value-view")
+    await keys.page.until("document.querySelector('.named-token') !== null")
+    return keys
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_nothing_that_a_token_has_read_outlasts_it(browser: Browser, node: Node) -> None:
+    send(node, "PUT", "/kv/staging/chief-password", b"plum-Tree-4711")
+    keys = await open_as(browser, node, "staging%2Fchief-password")
+    page = keys.page
+    page.expect_errors("status of 403")
+    await keys.switch_token(new_token(node, name="successor", prefixes=["shop/"]))
+    await page.until_text("tree", "host")
+    await page.click("show-secrets")
+    everything = await page.evaluate("location.href + document.documentElement.outerHTML")
+    assert [word for word in ("chief", "plum-Tree") if word in everything] == []
+
+    await keys.select("shop/host")
+    await keys.switch_token(TOKEN)
+    await page.until_text("value-text", "db-1")
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_a_token_that_reads_less_needs_the_edits_to_be_discarded(browser: Browser, node: Node) -> None:
+    limited = new_token(node, name="lesser", prefixes=["shop/"])
+    keys = await open_as(browser, node, "staging%2Fhost")
+    page = keys.page
+    page.expect_errors("status of 403")
+    await keys.begin_edit("typed")
+    await keys.enter_token(limited)
+    await keys.answer("no")
+    await page.until_text("token-hint", "The token is not changed")
+    assert (await keys.editor_text(), await page.text("token-state")) == ("typed", "(admin)")
+
+    loaded = page.next_load()
+    await keys.enter_token(limited)
+    await keys.answer("yes")
+    await loaded
+    await page.until_text("token-state", "lesser")
+    assert await keys.editor_text() == ""
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_limited_token_is_told_what_it_misses_and_that_it_was_revoked(browser: Browser, node: Node) -> None:
+    keys = await open_as(browser, node, "shop%2Fpool", new_token(node, name="ended", prefixes=["shop/"]))
+    page = keys.page
+    page.expect_errors("status of 403", UNAUTHORIZED)
+    await keys.edit("11")
+    await page.until_text("key-remarks", "Your token may not see all services.")
+    await keys.wait_for("keys-scope")
+    send(node, "DELETE", "/tokens/ended")
+    await keys.click("refresh", "The node rejected this token: it was revoked, or has expired.", "tree-message")
+    await page.until_text("token-state", "(rejected)")
+    assert not await keys.is_visible("keys-scope")

@@ -231,3 +231,31 @@ async def test_only_listed_differences_are_copied_on_a_phone(node: Node, browser
     await press(keys.page, "Copy 100 keys to “shop/”…", "Preview: 100 to create.")
     await keys.click("pair-write", "Copied 100 keys", "pair-outcome")
     assert send(node, "GET", "/kv?prefix=shop/&count")["count"] == len(SHOP) + 100
+
+
+@pytest_twisted.ensureDeferred
+async def test_every_difference_can_be_reached_and_ticked(node: Node, browser: Browser) -> None:
+    for folder in ("staging/", "shop/"):
+        apply(node, folder, {f"key{number:03}": folder for number in range(230)})
+    keys = await open_keys(browser, node)
+    page = keys.page
+    await compare(keys)
+    await tick(page, "key000")
+    for left in (130, 30):
+        await page.click_on(button(f"Show more ({left} left)"))
+    await tick(page, "key229")
+    assert await page.evaluate(f"[{TICKS}.length, document.querySelector('#pair-changes > button')]") == [230, None]
+    await page.click_on(button("Copy 2 keys to “shop/”…"))
+    await page.click_on(button("Back"))
+    await page.until(f"{TICKS}.length === 230")
+    assert await ticked(page) == ["key000", "key229"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_space_after_a_folder_is_removed_and_one_before_its_slash_is_marked(
+    node: Node, browser: Browser
+) -> None:
+    keys = await begin(browser, node, "copy")
+    for typed, shown in (("spare ", "spare/host"), ("spare/\u00a0", "spare/host"), ("spare /", "spareU+0020/host")):
+        await preview(keys, typed)
+        assert shown in await keys.page.text("pair-changes"), typed

@@ -641,3 +641,24 @@ async def test_on_a_phone_only_the_button_shows_a_folder(node: Node, browser: Br
     await page.click("folder-show")
     await table.save("Saved 1 key")
     assert values(node)["level"] == "typed"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_draft_is_not_called_unsaved_after_a_lost_response(node: Node, browser: Browser) -> None:
+    table = await edit_shop(browser, node)
+    requests = await Requests.intercept(table.keys)
+    await table.change("level", "debug")
+    await table.review()
+    await requests.replace("method === 'POST' ? new Response('', {status: 502}) : null")
+    await table.keys.click("answer-yes", "A proxy responded", "folder-problem")
+    assert await table.page.text("folder-changed") == "1 key changed. Your earlier save may have taken effect."
+    await table.page.click("folder-cancel")
+    await table.page.until_text("question-text", "Your earlier save may have taken effect.")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_new_name_is_compared_with_the_keys_beyond_the_table(node: Node, browser: Browser) -> None:
+    merge(node, {f"a{number:03}": "1" for number in range(500)})
+    table = await edit_shop(browser, node)
+    await table.add("LEVEL", "debug")
+    assert "“LEVEL” and “level” give the same variable" in await table.review()

@@ -313,7 +313,7 @@ async def test_large_folders_are_compared_in_full_on_a_phone(node: Node, browser
     apply(node, "shop/", {f"{number:0100}": "v" for number in range(200, 1501)})
     keys = await begin(browser, node, "compare")
     await keys.page.resize(320, 568)
-    await preview(keys, "shop/", "1,300 keys equal, 200 only in staging/, 1 only in shop/. Only the first 100")
+    await preview(keys, "shop/", "1,300 keys equal, 200 only in staging/, 1 only in shop/. Tick")
     for box in ("document.documentElement", "document.getElementById('pair-dialog')"):
         assert await keys.page.evaluate(f"{box}.scrollWidth <= {box}.clientWidth")
 

@@ -199,7 +199,8 @@ async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: No
     assert f"{other}(admin)" in await page.text("leases-rows")
     assert await page.evaluate("document.querySelectorAll('#leases-rows button').length") == 1
 
-    await keys.enter_token(audit)
+    await keys.switch_token(audit)
+    await page.until_text("leases-rows", str(other))
     await page.until("document.querySelector('#leases-rows button') === null")
     await page.click("to-recent")
     await page.until_text("recent-log", "bank/a")

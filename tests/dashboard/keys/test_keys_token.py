@@ -226,17 +226,17 @@ async def open_with_expired_token(browser: Browser, nodes: FakeNodes) -> tuple[K
 
 @pytest_twisted.ensureDeferred
 async def test_a_token_is_not_rejected_by_the_response_to_an_earlier_request(
-    browser: Browser, read_protected: FakeNodes
+    browser: Browser, write_protected: FakeNodes
 ) -> None:
-    keys, requests = await open_with_expired_token(browser, read_protected)
-    await requests.hold("path.includes('/kv/')")
-    await keys.page.evaluate("location.hash = '#keys/a'")
+    keys = await open_a(browser, write_protected)
+    requests = await Requests.intercept(keys)
+    await requests.hold("method === 'PUT'")
+    await keys.begin_edit("mine")
+    await keys.page.click("save")
     await requests.until_held()
-    await keys.page.evaluate("document.getElementById('token-box').open = true")
-    await keys.page.fill("token", "secret")
-    await keys.page.press("Enter")
+    await keys.enter_token("secret")
     await requests.release()
-    await keys.page.until("!document.getElementById('value-view').hidden")
+    await keys.message("Saved at revision")
 
 
 @pytest_twisted.ensureDeferred
@@ -251,9 +251,10 @@ async def test_a_rejected_search_does_not_move_the_focus_to_the_token(
     await keys.page.type("sers/")
     fields = "['search', 'token'].map((id) => document.getElementById(id).value)"
     assert await keys.page.evaluate(fields) == ["users/", ""]
-    assert "Enter the right one under Token" in await keys.page.text("tree-message")
+    assert "Enter another one under Token" in await keys.page.text("tree-message")
     await keys.page.until("requests.sent.length === 4")
     await requests.until_finished()
+    await keys.begin_new("k", "An edit keeps the page from loading again.")
     await enter_token(keys)
     await keys.page.until(
         "document.getElementById('tree-count').textContent === '1 key contains “users/” in the name. Searched all 2.'"
@@ -312,9 +313,6 @@ async def test_after_a_wrong_token_the_focus_returns_to_its_field(browser: Brows
     keys, requests = await open_with_expired_token(browser, read_protected)
     await keys.click("refresh", "The node rejected this token", "tree-message")
     await requests.until_finished()
-    await keys.page.evaluate("document.getElementById('token-box').open = true")
-    await keys.page.fill("token", "wrong")
-    await keys.page.press("Enter")
-    await keys.message("The node rejected this token", "tree-message")
-    await requests.until_finished()
+    await keys.switch_token("wrong")
+    await keys.page.until_text("sign-in", "The node rejected this token")
     assert await keys.page.focused() == "token"

@@ -8,6 +8,9 @@ from tests.dashboard.support.browser import Browser
 from tests.dashboard.support.fake_nodes import FakeNodes
 from tests.dashboard.support.held_responses import Requests
 from tests.dashboard.support.keys_page import KeysPage
+from tests.dashboard.support.pairs_page import open_keys
+from tests.dashboard.support.real_node import send
+from tests.support.cluster import Node
 
 CONFLICT = "status of 412"
 MISSING = "status of 404"
@@ -99,3 +102,26 @@ async def test_after_a_conflict_nothing_was_saved_even_if_their_value_cannot_be_
     text = await keys.edit("mine", "Not saved: the key has changed, and its current value could not be read")
     assert "may have taken effect" not in text
     assert await keys.editor_text() == "mine"
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_no_later_message_denies_a_save_whose_response_was_lost(browser: Browser, node: Node) -> None:
+    send(node, "PUT", "/kv/note", b"one")
+    keys = await open_keys(browser, node)
+    await keys.select("note")
+    requests = await Requests.intercept(keys)
+    page, doubt = keys.page, "Your earlier save may have taken effect."
+    await requests.replace(f"method === 'PUT' ? {BROKEN} : null")
+    await keys.begin_edit("mine")
+    await page.click("save")
+    await page.until_text("value-message", f"This key has changed. Your text is still here. {doubt}")
+    await page.click("cancel")
+    await page.until_text("question-text", f"{doubt} Discarding does not take it back.")
+    await keys.answer("yes")
+    await page.until_text("value-text", "mine")
+    assert await page.text("value-message") == doubt
+
+    await keys.begin_edit("never sent")
+    await page.click("cancel")
+    await page.until_text("question-text", "They are not saved.")

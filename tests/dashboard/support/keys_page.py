@@ -215,6 +215,12 @@ class KeysPage:
         await self.page.fill("token", token)
         await self.page.press("Enter")
 
+    async def switch_token(self, token: str) -> None:
+        """Enter a token that replaces a working one, and wait until the page has loaded again."""
+        loaded = self.page.next_load()
+        await self.enter_token(token)
+        await loaded
+
     async def forget_token(self) -> None:
         """Press Forget, and wait until the page has loaded again."""
         await self.page.evaluate("document.getElementById('token-box').open = true")
