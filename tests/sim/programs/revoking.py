@@ -45,7 +45,7 @@ async def outlive_token(program: Program) -> None:
     created = await program.call(f"create {name}", creating, is_sent_once=True)
     if created.has_failed:
         return
-    holder = _Holder(program, name, created.result.secret)
+    holder = _Holder(program, name, created.result.secret, has_ttl=ttl is not None)
     for use in random.choices((holder.write_and_read, holder.lock), k=RACING_CALLS):
         delay_s = LIFE_S + random.uniform(-1, 1) * random.choice(SPREADS_S)
         holder.start(use, random.choice(program.host.servers), delay_s)
@@ -70,11 +70,12 @@ async def outlive_token(program: Program) -> None:
 class _Holder:
     """The calls of somebody who has the token. Each asks a given server first."""
 
-    def __init__(self, program: Program, name: str, secret: str) -> None:
+    def __init__(self, program: Program, name: str, secret: str, *, has_ttl: bool) -> None:
         self._program = program
         self._log = program.log
         self._name = name
         self._secret = secret
+        self._has_ttl = has_ttl
         self._password_key = f"{name}/password"
         self._password = program.fleet.new_name("password")
         self.running = 0
@@ -150,8 +151,12 @@ class _Holder:
     def _validity_since(self, index: int) -> list[bool]:
         return [self.is_valid_at(each) for each in range(index, self._log.newest + 1)]
 
+    def _has_met_deadline(self, call: MethodCall) -> bool:
+        """Return whether a node has refused the token by its own clock. The machines' clocks differ widely."""
+        return self._has_ttl and "by the clock of" in call.error.problem.detail
+
     def _check_response(self, call: MethodCall) -> None:
-        if _is_refused(call):
+        if _is_refused(call) and not self._has_met_deadline(call):
             expect(call, all(self._validity_since(call.began)), False, RIGHTS)
         if self._password in repr((call.result, call.error)):
             written_at = self._first_write_of(self._password_key)
