@@ -40,8 +40,6 @@ def test_the_plain_cluster_gives_the_outputs_of_the_guide(guide: str, usual_outc
     for example, usual in zip(examples_of(guide), usual_outcomes(guide), strict=True):
         if example.output is not None:
             shown = example.output.text.replace("by (anonymous)", "by (admin)")  # This cluster has a token.
-            if "cloudctl backup" in example.block.text:
-                shown = shown.replace("keys saved\n", "keys saved\nNote: this backup has no tokens.…\n")
             assert matches(shown, usual.printed), f"{example.place}:\n{usual.printed}"
 
 
