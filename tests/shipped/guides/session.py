@@ -7,7 +7,7 @@ All guides share one session, and so one cluster. The mark after the language of
 ``start=node1``    first start node1 again
 ``dev``            ``cloudctl dev`` runs instead of the three nodes. Such examples in a row share it
 ``token``          the three nodes have the token ``my-secret-token`` during this example
-``admin``          the same with ``auth_reads``, and the reader has that token in ``AUTH_TOKEN``
+``admin``          the same with ``auth_reads: false``, and the reader has that token in ``AUTH_TOKEN``
 ``confirmed``      the last command asks, and the reader agrees; the output leaves out the question
 ``edit=s/a/b/``    the same, after the reader has made the changes of this sed script in the editor
 ``endless``        runs until Ctrl+C; the output is what it prints first
@@ -198,7 +198,7 @@ class Session:
 
     def _run_with_token(self, example: Example) -> str:
         self._stop_or_start("stop=all")
-        reads = "MINICLOUD_AUTH_READS=true " if example.block.mark == "admin" else ""
+        reads = "MINICLOUD_AUTH_READS=false " if example.block.mark == "admin" else ""
         self._start([f"{reads}AUTH_TOKEN={TOKEN} {command}" for command in _commands(SHIPPED)])
         if example.block.mark == "admin":
             self._terminal.paste(f"export AUTH_TOKEN={TOKEN}")
