@@ -174,7 +174,7 @@ def replace_tokens(operator: ProductionOperator) -> None:
     operator.run(f"{create}\n{revoke}")
     operator.applications.check("new-token")
 
-    section = document.prose("docs/production.md").partition("# Rotate the administrator's token\n")[2]
+    section = document.prose("docs/security.md").partition("# Rotate the token or the secret\n")[2]
     make_token = re.findall(r"`(python [^`]+)`", section)[0]
     copy = "\n".join(f"cp prod/{name}/token {host}" for name, host in FIRST_MACHINES.items())
     operator.run(f"{make_token} > new-token\ncp prod/client/token old-token")
