@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from minicloud.kv.records import Record, extras_of, is_permanent, with_extras
+from minicloud.kv.records import Record, author_of, extras_of, is_permanent, with_extras
 from minicloud.kv.ttl_clock import TtlClock
 
 
@@ -26,5 +26,6 @@ def recovered(record: Record, revision: int, time_ms: int, clock: TtlClock) -> R
         start_ms = clock.start_ms(record.ttl_revision)
         passed_ms = 0 if start_ms is None else max(0, clock.now_ms - start_ms)
         record = replace(record, ttl_ms=max(1, record.ttl_ms - passed_ms), ttl_revision=revision)
-    record = replace(record, revision=revision, create_revision=create_revision, time_ms=time_ms, author=None)
+    author = author_of(None, keys=0) if time_ms else None  # A snapshot keeps no time without an author.
+    record = replace(record, revision=revision, create_revision=create_revision, time_ms=time_ms, author=author)
     return with_extras(record, replace(extras, lease=0, hold="")) if extras.lease else record
