@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 NOTICED_AT_START = "a starting node notices damage"
 DELETION_NOTICED = "a node without its files acknowledges nothing"
 CUT_NOTICED = "a healthy node could start again"
+LOSS_REMEMBERED = "a restart does not forget lost data"
 ROT_NOTICED = "verification finds damage"
 
 NOTICE_S = 1.0
@@ -284,6 +285,7 @@ def _overwrite(run: Run, process: Process, path: str, content: bytes) -> None:
             return
         status = process.node.status()
         if status.problem_code == "data_lost":
+            _check_loss_is_remembered(run, process, path)
             run.restart(process.node_id)
         elif running_s < NOTICE_S or status.problem_code or status.damaged_files:
             world.clock.call_in(LOOK_S, look, running_s + (0.0 if process.is_held else LOOK_S))
@@ -294,6 +296,18 @@ def _overwrite(run: Run, process: Process, path: str, content: bytes) -> None:
             run.restart(process.node_id)
 
     world.clock.call_in(LOOK_S, look, 0.0)
+
+
+def _check_loss_is_remembered(run: Run, process: Process, path: str) -> None:
+    if process.disk.files.capacity is not None:
+        return  # See ``_may_damage``.
+    world = run.world
+    with suppress(Damaged):
+        opened = Storage.open(process.disk.files.clone(), node_id=process.node_id, new_instance_id=world.new_id)
+        if opened._log.next_index <= process.raft.log.stable_index:
+            world.violated(
+                LOSS_REMEMBERED, f"{process.name} has lost {path}, but would start with {_stored_in(opened)}"
+            )
 
 
 def _check_could_start(run: Run, process: Process, path: str) -> None:

@@ -6,7 +6,7 @@ from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.raft.entries import HardState
 from minicloud.storage import extent, folder, storage
 from minicloud.storage.errors import Damaged
-from minicloud.storage.hard_state import HARD_STATE_FILE
+from minicloud.storage.hard_state import HARD_STATE_FILE, write_hard_state
 from minicloud.storage.scrub import Scrubber
 from minicloud.storage.storage import Storage
 from minicloud.storage.wal.log import Log
@@ -33,9 +33,14 @@ def end_of_the_log_not_checked(patcher: Patcher) -> None:
 
 @bug("A folder without its identity or its vote counts as a new one.", needs_kind="missing_file")
 def incomplete_folder_counts_as_new(patcher: Patcher) -> None:
+    def read_hard_state(files):
+        if not files.has(HARD_STATE_FILE):
+            write_hard_state(files, HardState())
+        return original(files)
+
     original = folder.read_hard_state
     patcher.set(folder, "_check_unused", lambda files: None)
-    patcher.set(folder, "read_hard_state", lambda files: original(files) if files.has(HARD_STATE_FILE) else HardState())
+    patcher.set(folder, "read_hard_state", read_hard_state)
     outdated_vote_is_accepted.plant(patcher)
 
 
@@ -48,6 +53,11 @@ def outdated_vote_is_accepted(patcher: Patcher) -> None:
 @bug("A running node never looks whether its files still exist.", needs_kind="deleted_file")
 def folder_not_checked(patcher: Patcher) -> None:
     patcher.set(DiskTrouble, "check_folder", lambda trouble: None)
+
+
+@bug("A node that has lost data does not record how much it had.", needs_kind="cut_file")
+def loss_not_recorded(patcher: Patcher) -> None:
+    patcher.set(Storage, "_record_loss", lambda storage: None)
 
 
 @bug("A verification does not read the files.", needs_kind="rotten_file")

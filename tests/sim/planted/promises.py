@@ -187,6 +187,7 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
     "Deleted and truncated files are noticed": [
         Simulated("an emptied log", check=RESTART, bug="sync_does_not_read_back"),
         Simulated("an older copy of the log", check=RESTART, bug="end_of_the_log_not_read_back"),
+        Simulated("even after a restart", check="a restart does not forget lost data", bug="loss_not_recorded"),
         Simulated("within a second", check="a node without its files acknowledges nothing", bug="folder_not_checked"),
         Simulated(
             "the snapshot and the log are checked", check="verification finds damage", bug="files_not_read_again"

@@ -137,6 +137,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "incomplete_folder_counts_as_new": (72, "a starting node notices damage"),
     "outdated_vote_is_accepted": (83, "a starting node notices damage"),
     "folder_not_checked": (128, "a node without its files acknowledges nothing"),
+    "loss_not_recorded": (44, "a restart does not forget lost data"),
     "files_not_read_again": (69, "verification finds damage"),
     "end_of_the_log_not_read_back": (54, "a healthy node could start again"),
     "sync_does_not_read_back": (122, "a healthy node could start again"),
