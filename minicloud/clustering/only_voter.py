@@ -10,6 +10,12 @@ election timeout. A claim therefore only pauses this node, and claims that last 
 
 The folder is never replaced: it may hold acknowledged writes, and the other branch may be the copy.
 The operator decides, as for two clusters.
+
+The copy keeps serving in three cases. Only ``cloudctl status`` then shows the two clusters:
+
+1. Its own log says that the other nodes were removed, so it takes *them* for outdated copies.
+2. Members were added or removed on the copy, so it cannot tell whose configuration is newer.
+3. The original was rebuilt or replaced, so the others' configuration does not name this folder.
 """
 
 from __future__ import annotations

@@ -55,9 +55,9 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("the same writes on all nodes", check="state machine safety", bug="skips_an_entry"),
         Simulated("revisions only grow", check="state machine safety", bug="snapshot_forgets_revision_offset"),
     ],
-    "Transactions and restores are atomic": [
+    "Transactions are atomic": [
         Simulated("transactions", check=MODEL, bug="failed_transactions_change_keys"),
-        Simulated("restores", check=MODEL, bug="restores_mixed_up"),
+        Simulated("the keys of a restore", check=MODEL, bug="restores_mixed_up"),
     ],
     "Compare-and-swap is atomic": [
         Simulated("the condition is checked", check="NotLinearizable", bug="revisions_not_compared"),
