@@ -45,7 +45,7 @@ def plant(node: Node) -> None:
         ("PUT", f"/v1/kv/{MARK}/consul", MARK, "text/plain", True),
         ("PUT", "/v1/session/create", json.dumps({"Name": MARK, "TTL": "60s"}), "application/json", True),
         ("GET", f"/kv?prefix={MARK}", "", "text/plain", True),
-        ("DELETE", f"/kv?prefix={MARK}/i", "", "text/plain", True),
+        ("DELETE", f"/kv?prefix={MARK}/i&raw_prefix", "", "text/plain", True),
         ("POST", f"/kv/{KEY}?add=1", "", "text/plain", False),
         ("GET", f"/kv/{MARK}-missing?{MARK}={MARK}", "", "text/plain", False),
         ("GET", f"/{MARK}", "", "text/plain", False),
