@@ -84,7 +84,7 @@ async def test_a_prefix_token_browses_searches_and_follows_each_of_its_prefixes(
     await page.until_text("tree-count", "1 key begins with")
     await page.fill("search", "")
 
-    await keys.switch_token(TOKEN)
+    await keys.enter_token(TOKEN)  # The unsaved key keeps the page from loading again.
     await until_rows(keys, "<b>/", "bank/", "shop/")
     assert await page.evaluate("document.getElementById('keys-scope').hidden")
 
