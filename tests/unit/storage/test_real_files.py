@@ -396,6 +396,8 @@ for index in range(1, 50):
     take_all()
     storage.open_snapshot().close()
     storage.compact(index)
+    take_all()
+    assert not storage.detect_lost_file()
 """
 
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from minicloud.raft.entries import HardState
-from minicloud.storage.errors import Damaged, FolderInUse, FolderUnreachable, StorageFailed
+from minicloud.storage.errors import Damaged, DiskFull, FolderInUse, FolderUnreachable, StorageFailed
 from minicloud.storage.extent import Applied
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.snapshots import snapshot_path
@@ -52,6 +52,22 @@ def with_older_log():
     append_synced(storage, entries(4, 5))
     files.put(path, older)
     return files, storage
+
+
+def test_a_system_without_free_descriptors_neither_pauses_nor_fails_the_node(monkeypatch):
+    files = MemoryFiles()
+    storage = running(files)
+
+    def fail_to_list(path):
+        raise OSError(errno.ENFILE, os.strerror(errno.ENFILE), path)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(files, "list", fail_to_list)
+        assert not storage.detect_lost_file()
+        with pytest.raises(DiskFull):
+            take_snapshot(storage, meta(2))
+    take_snapshot(storage, meta(2))
+    assert storage.snapshot == meta(2)
 
 
 # Lost data
