@@ -266,6 +266,12 @@ def test_a_read_with_another_revision_in_if_none_match_returns_the_value(world, 
     assert world.ask("GET", "/kv/a", {"If-None-Match": tag.replace("%d", str(revision))}).code == 200
 
 
+@pytest.mark.parametrize(("tag", "code"), [("0", 304), ('"3", "0"', 304), ('"3"', 404), ("*", 404)])
+def test_a_missing_key_is_not_modified_only_for_a_client_that_has_seen_revision_zero(world, tag, code, node):
+    response = world.ask("GET", "/kv/none", {"If-None-Match": tag}, node=node)
+    assert (response.code, response.get("ETag")) == (code, None)
+
+
 @pytest.mark.parametrize("tag", ["x", '"4', 'W"4"', '"a" "b"'])
 def test_an_invalid_tag_on_get_is_rejected(world, tag):
     world.put("a")
