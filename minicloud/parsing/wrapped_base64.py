@@ -15,6 +15,8 @@ _FULL_LINE = re.compile(rf"(?<![\w+/-])[\w+/-]{{{MIN_FULL_LINE},}}+\Z", re.ASCII
 _LINE = re.compile(r"[\w+/-]++(?:==|(?<=[AEIMQUYcgkosw048])=)?", re.ASCII)
 """Matches a line of base64. Only these characters can come before a single ``=``."""
 _ORDINARY_NAME = re.compile(r"(?:[A-Z]{4,}|[a-z]{4,}|[A-Z0-9]*+_[A-Z0-9_]*+|[a-z0-9]*+_[a-z0-9_]*+)=?")
+_DOTNET_NAME = re.compile(r"[A-Z][a-z]{2}\w*__")
+"""Matches the beginning of a name such as ``Serilog__WriteTo__0__Args__connectionString``."""
 _UNLIKE_A_NAME = re.compile(r"[0-9+]|==|[A-Za-z]{64}")
 
 
@@ -23,9 +25,9 @@ def is_wrapped_base64(previous: str, line: str) -> bool:
 
     ``DB_PASSWORD=`` is an empty value, even below a long secret.
     """
-    if not _LINE.fullmatch(line := line.strip(" \t")) or _ORDINARY_NAME.fullmatch(line):
+    if not _LINE.fullmatch(line := line.strip(" \t")) or _ORDINARY_NAME.fullmatch(line) or _DOTNET_NAME.match(line):
         return False
-    above = _FULL_LINE.search(previous.rstrip(" \t"))
+    above = _FULL_LINE.search(previous.rstrip(" \t").removesuffix("\\"))
     if above and (line.endswith("==") or _has_both_cases(above[0])):
         return not line.endswith("=") or len(line) % 4 == 0 or len(above[0] + line) % 4 == 0
     is_long = len(line) >= (MIN_FULL_LINE // 2 if line.endswith("==") else MIN_FULL_LINE)

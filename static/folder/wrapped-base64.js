@@ -3,10 +3,12 @@
 
 /** The length from which base64 counts as a full line. Tools wrap it at 60, 64 or 76 characters. */
 const MIN_FULL_LINE = 40;
-const FULL_LINE = new RegExp(String.raw`(?<![\w+/-])([\w+/-]{${MIN_FULL_LINE},})[ \t]*$`);
+const FULL_LINE = new RegExp(String.raw`(?<![\w+/-])([\w+/-]{${MIN_FULL_LINE},})\\?[ \t]*$`);
 /** Only these characters can come before a single "=". */
 const LAST_LINE = /^([\w+/-]+(?:==|(?<=[AEIMQUYcgkosw048])=))[ \t]*$/;
 const ORDINARY_NAME = /^(?:[A-Z]{4,}|[a-z]{4,}|[A-Z0-9]*_[A-Z0-9_]*|[a-z0-9]*_[a-z0-9_]*)=$/;
+/** The beginning of a name such as Serilog__WriteTo__0__Args__connectionString. */
+const DOTNET_NAME = /^[A-Z][a-z]{2}\w*__/;
 const UNLIKE_A_NAME = /[0-9+]|==|[A-Za-z]{64}/;
 
 /**
@@ -17,7 +19,7 @@ const UNLIKE_A_NAME = /[0-9+]|==|[A-Za-z]{64}/;
  */
 export function isWrappedBase64(previous, assignment) {
   const line = LAST_LINE.exec(assignment)?.[1];
-  if (line === undefined || ORDINARY_NAME.test(line)) return false;
+  if (line === undefined || ORDINARY_NAME.test(line) || DOTNET_NAME.test(line)) return false;
   const above = FULL_LINE.exec(previous)?.[1];
   if (above !== undefined && (line.endsWith("==") || hasBothCases(above))) {
     return line.length % 4 === 0 || (above + line).length % 4 === 0;
