@@ -54,6 +54,20 @@ def test_a_name_that_suggests_encryption_is_refused(
     assert ("does not encrypt" in done.err) == is_refused
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege")
+@pytest.mark.parametrize("command", [("backup",), ("export", "--to")])
+@pytest.mark.parametrize("name", ["Mon.age", "latest"])
+def test_no_command_replaces_an_encrypted_backup(
+    cloudctl: Cloudctl, tmp_path: Path, command: tuple[str, ...], name: str
+) -> None:
+    encrypted = tmp_path / "Mon.age"
+    encrypted.write_bytes(b"encrypted")
+    (tmp_path / "latest").symlink_to(encrypted)
+    done = cloudctl(*command, str(tmp_path / name))
+    assert (done.status, encrypted.read_bytes()) == (2, b"encrypted")
+    assert "does not encrypt" in done.err
+
+
 def test_a_backup_replaces_the_file_only_when_it_is_complete(network: Network, cloudctl: Cloudctl, file: Path) -> None:
     network.serve(SERVER, COUNT, broken, COUNT, raw(200, DAMAGED), COUNT, raw(200, BACKUP))
     file.write_bytes(b"older")
