@@ -28,7 +28,7 @@ CALLS = {
     "dry run": lambda kv: kv.undo(revision=3, dry_run=True),
     "delete_prefix": lambda kv: kv.delete_prefix("a/"),
     "forget": lambda kv: kv.forget("k"),
-    "set_history_rule": lambda kv: kv.set_history_rule("a/"),
+    "set_history_rule": lambda kv: kv.set_history_rule("a/", versions=3, age="1d"),
 }
 READS_AT_THE_LEADER = {
     "undo": lambda kv: kv.undo("k", dry_run=True),

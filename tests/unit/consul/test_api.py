@@ -155,7 +155,7 @@ def test_the_native_description_has_none_of_these_routes(consul):
         ("session/create", [], "expected an object, got an array - at `$`"),
         ("session/create", b"{TTL:15s}", "If the shell has dropped the double quotes"),
         ("txn", b"[{KV:{Verb:get,Key:a}}]", "If the shell has dropped the double quotes"),
-        ("session/create", b'{"Name":"\xe4"}', "expected text in UTF-8 or UTF-16"),
+        ("session/create", b'{"Name":"\xe4"}', "expected text in UTF-8;"),
         ("txn", b"", "the body is empty; expected a list of operations"),
         ("txn", [{}, operation("cas", "a", Index="5")], "expected a whole number, got text - at `$[1].KV.Index`"),
         ("txn", [operation("cas", "a", ModifyIndex=5)], "unknown field `ModifyIndex` - at `$[0].KV`"),
