@@ -10,9 +10,7 @@ from attrs import evolve
 
 from tests.interop.conversations import CONVERSATIONS
 from tests.interop.programs import TOKEN, needs, real_consul
-from tests.interop.store import GUIDE
 from tests.interop.transcript import Answer, Exchange, Transcript
-from tests.support import document
 from tests.support.cluster import cluster_in
 
 pytestmark = needs("consul")
@@ -26,7 +24,28 @@ UNSHARED_HEADERS = re.compile(
     r"vary|server|cache-control|content-security-policy|x-content-type-options|x-request-id|minicloud-[\w-]+"
 )
 
-SMALL_DIFFERENCES = {
+DIFFERENCES = {
+    "other routes": (
+        "200 for its catalog, health checks, events, ACLs and more, and an empty 404 for an unknown path",
+        "501 for those routes, and 404 with a text for an unknown path",
+    ),
+    "size of a value": ("413 above 512 KiB, also for a whole transaction", "200 up to minicloud's limits"),
+    "key over 1024 bytes, or not UTF-8": ("200", "400"),
+    "control character in the key of a transaction": ("200", "409"),
+    "`//`, `/./` or `/../` in a path": ("301 to the path without it", "200 if it is part of a key"),
+    "type of a `raw` value": ("guessed from the value", "always `text/plain`"),
+    "index of a prefix without `index`": (
+        "the index of the prefix's last change",
+        "the store's revision, which also rises when other keys change",
+    ),
+    "`Name` of a session over 256 characters": ("kept whole", "cut to 256"),
+    "operations in a transaction": ("413 above 64", "200 up to 128, then 413"),
+    "`get-tree` and `delete-tree`": (
+        "200 for any number of keys",
+        "409 above 10,000 keys in one transaction: use `recurse`",
+    ),
+    "listing without the token that it needs": ("an empty list, with 200 or 404", "403"),
+    "wording of errors": ("often Go's own messages", "often differs, but has the words that tools look for"),
     "`/v1/agent/self`": (
         "the agent's whole config and statistics",
         "only names, addresses, the leader, the data centre and the shortest TTL",
@@ -60,7 +79,7 @@ SMALL_DIFFERENCES = {
         " and those that begin with `Minicloud-`",
     ),
 }
-"""Further rows of the guide's table, which no tool notices: what Consul does, and what minicloud does."""
+"""A row for each case: what Consul does, and what minicloud does."""
 
 
 def without_wording(answer: Answer) -> Answer:
@@ -104,13 +123,6 @@ def comparable(answer: Answer, but: str = "") -> Answer:
     return answer
 
 
-def table() -> dict[str, tuple[str, str]]:
-    """Return what the guide and SMALL_DIFFERENCES say of Consul and of minicloud, by case."""
-    section = document.read(GUIDE).partition("\n## Differences\n")[2]
-    _heading, *rows = re.findall(r"^\| (.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)
-    return SMALL_DIFFERENCES | {case: (consul, minicloud) for case, consul, minicloud in rows}
-
-
 @pytest.fixture(scope="module")
 def compare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Compare]:
     """A function that holds a conversation with both, once, and returns pairs of Consul's and minicloud's exchanges."""
@@ -131,21 +143,21 @@ def compare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Compare]:
 
 
 def fault(theirs: Exchange, ours: Exchange) -> str:
-    """Return how two responses contradict the guide, or nothing."""
+    """Return how two responses contradict DIFFERENCES, or nothing."""
     is_same = comparable(theirs.answer) == comparable(ours.answer)
     if not ours.difference:
-        return "" if is_same else "the guide names no such difference"
+        return "" if is_same else "no row names this difference"
     if is_same:
         return f"no difference, despite the row {ours.difference!r}"
-    if ours.difference not in table():
-        return f"the guide has no row {ours.difference!r}"
+    if ours.difference not in DIFFERENCES:
+        return f"there is no row {ours.difference!r}"
     statuses = (theirs.answer.status, ours.answer.status)
-    is_named = all(str(status) in cell for status, cell in zip(statuses, table()[ours.difference], strict=True))
+    is_named = all(str(status) in cell for status, cell in zip(statuses, DIFFERENCES[ours.difference], strict=True))
     return "" if is_named or len(set(statuses)) == 1 else f"the row {ours.difference!r} names other statuses"
 
 
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_the_responses_differ_only_where_the_guide_says_so(name: str, compare: Compare) -> None:
+def test_the_responses_differ_only_where_a_row_says_so(name: str, compare: Compare) -> None:
     faults = [
         f"{ours.request}: {found}\n    Consul:    {theirs.answer}\n    minicloud: {ours.answer}"
         for theirs, ours in compare(name)
@@ -155,10 +167,10 @@ def test_the_responses_differ_only_where_the_guide_says_so(name: str, compare: C
         pytest.fail("\n".join(faults), pytrace=False)
 
 
-def test_each_difference_in_the_guide_is_seen(compare: Compare) -> None:
+def test_each_listed_difference_is_seen(compare: Compare) -> None:
     seen = set()
     for theirs, ours in (pair for name in CONVERSATIONS for pair in compare(name)):
         for row in [ours.difference] if ours.difference else EVERYWHERE:
             if comparable(theirs.answer, but=row) != comparable(ours.answer, but=row):
                 seen.add(row)
-    assert seen == set(table())
+    assert seen == set(DIFFERENCES)

@@ -53,7 +53,7 @@ class Exchange:
     request: str
     answer: Answer
     difference: str
-    """The row in the guide's table that says why the servers respond differently. Empty if they must not."""
+    """The row of ``DIFFERENCES`` that says why the servers respond differently. Empty if they must not."""
 
 
 @frozen
@@ -122,7 +122,7 @@ class Transcript:
 
     @contextlib.contextmanager
     def differing(self, row: str) -> Iterator[None]:
-        """Expect each response in this block to differ, as this row of the guide says."""
+        """Expect each response in this block to differ, as this row of ``DIFFERENCES`` says."""
         self._difference = row
         yield
         self._difference = ""
