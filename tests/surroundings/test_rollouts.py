@@ -140,9 +140,12 @@ def test_two_of_three_serve_through_a_typo(surroundings: Surroundings, tmp_path:
             table = EXAMPLES["rollout-table"]
             return matches(table.output.text, follow(f"{table.block.text} -o table", status=4))
 
+        def with_job_options(lines: str) -> str:
+            return lines.replace(" -- ", " ".join(["", *place.job_options, "-- "]))
+
         place.admin.put("shop/pool", "5")
         follow(EXAMPLES["rollout-token"].block.text)
-        with shop_in(tmp_path, place.variables) as shop, steadily(shop.pools) as samples:
+        with shop_in(tmp_path, place.variables, with_job_options) as shop, steadily(shop.pools) as samples:
             place.admin.put("shop/pool", "1O")
             shop.wait_until_all_log("has passed")
             wait_for(shows_table, "the last instance has written its record")

@@ -373,7 +373,7 @@ def start_service(operator: ProductionOperator) -> None:
     name_nodes_directly(operator, FIRST_HOSTS)
     for name in INSTANCES:
         server = f"sh -c 'echo $STEP > {name}.seen; exec sleep 3600'"
-        instance = f"cloudctl --client {name} run shop/config/ --service shop -- {server}"
+        instance = f"unset MINICLOUD_CLIENT; cloudctl --client {name} run shop/config/ --service shop -- {server}"
         operator.run(f"( ({instance}; echo $? > {name}.status) < /dev/null > {name}.log 2>&1 & )")
     wait_for_service(operator, "in-backup")
 
