@@ -219,7 +219,7 @@ PATH=/opt/minicloud/bin:$PATH
 unset MINICLOUD_BOOTSTRAP_EXPECT MINICLOUD_JOIN_URL
 soon() { for _ in $(seq 90); do "$@" && return; sleep 1; done; journalctl --no-pager --unit shop; exit 1; }
 logs() { journalctl --unit shop | grep "$1"; }
-export AUTH_TOKEN=of-the-administrator
+export AUTH_TOKEN=of-the-administrator MINICLOUD_AUTH_READS=true
 cloudctl dev &
 soon cloudctl put shop/pool 5
 sh token.sh

@@ -194,7 +194,7 @@ def test_the_advice_for_a_body_without_quotes_works(cluster: Cluster) -> None:
 
 def test_the_advice_for_quotes_and_empty_values_works(cluster: Cluster) -> None:
     node, value = cluster.up[0], '{"name":"Café Blue"}'
-    enter(cluster, """cloudctl put shop '{"dark":true}'""")
+    enter(cluster, """curl.exe -L -X PUT http://127.0.0.1:9001/kv/shop -d '{"dark":true}'""")
     assert node.get("shop") == b"{dark:true}"
 
     save, *puts = block_with("WriteAllText").splitlines()
