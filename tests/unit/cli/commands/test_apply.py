@@ -12,8 +12,8 @@ from tests.unit.cli.real_routes import simulated_cluster, token_file
 pytestmark = pytest.mark.medium
 
 
-def stored(cloudctl, prefix):
-    lines = map(json.loads, cloudctl("export", prefix).out.splitlines())
+def stored(cloudctl, prefix=""):
+    lines = map(json.loads, cloudctl("export", *[prefix] if prefix else []).out.splitlines())
     return {line["key"].removeprefix(prefix): line.get("value", line.get("value_base64")) for line in lines}
 
 
@@ -49,7 +49,7 @@ def test_one_prefix_comes_back_from_a_backup_and_its_flags_get_a_warning(cloudct
         world.put(key, b"today")
     done = cloudctl("apply", file, "--only", "app/", "--yes")
     assert "Warning: apply does not carry over the flags of 'app/db'." in done.err
-    assert stored(cloudctl, "") == {"app/db": "good", "other/key": "today"}
+    assert stored(cloudctl) == {"app/db": "good", "other/key": "today"}
 
     assert "--only PREFIX" in cloudctl("apply", file, "--prefix", "app/", "--yes").err
     missing = ("apply", file, "--only", "none/", "--prefix", "app/", "--yes")

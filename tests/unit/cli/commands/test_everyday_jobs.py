@@ -183,7 +183,8 @@ def test_the_usual_guesses_do_their_jobs(cloudctl, world):
 def test_a_value_is_masked_if_either_of_its_names_suggests_a_secret(cloudctl, settings, command):
     for names in (("secrets/", "shop/"), ("shop/", "secrets/"), ("secrets/host", "shop/host")):
         shown = cloudctl(*command.split(), *names, "--hide-secrets").out
-        assert b"****" in shown and not re.search(b"hunter2|DB-old|smtp1", shown)
+        assert (b'"masked": true' if "json" in command else b"****") in shown
+        assert not re.search(b"hunter2|DB-old|smtp1", shown)
 
 
 def test_a_move_names_the_undo_that_takes_it_back(cloudctl, world, settings):

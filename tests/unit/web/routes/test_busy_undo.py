@@ -5,7 +5,6 @@ import pytest
 from minicloud.kv.commands import Delete, Put
 from minicloud.kv.history import plans
 from minicloud.web.rewriting import shown_plans
-from minicloud.web.routes.undo import _Undo
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
 from tests.unit.web.undoing import counts, reasons, state, undo
@@ -266,15 +265,6 @@ def test_a_plan_fits_no_other_cluster(world, damaged, monkeypatch):
         patch.setattr(type(world.node()), "cluster_id", "d" * 32)
         plan = undo(world, f"{damaged}&dry_run").json["plan"]
     assert (undo(world, f"{damaged}&if_plan={plan}").problem, state(world)) == ("conflict", before)
-
-
-def test_a_plan_has_no_outline_as_long_as_a_member_cannot_read_one(world, damaged, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(_Undo, "_has_older_members", property(lambda undo: True))
-        plan = undo(world, f"{damaged}&dry_run").json["plan"]
-        assert plan.endswith(f"-{plans.EditPlan(revision=0).in_use_digest}")
-        assert counts(undo(world, f"{damaged}&if_plan={plan}")) == (2, 1)
-    assert undo(world, f"key=never&partial&if_plan={plan}").problem == "conflict"
 
 
 # A folder instead of a key

@@ -221,6 +221,7 @@ def test_a_node_that_has_restarted_trusts_no_token_of_its_snapshot_until_it_has_
     cluster = world_of()
     elect(cluster)
     world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
+    world.apply(Put("k", b"v"))
     app, follower = new_token(world, "app"), world.id_of("follower")
     while world.node("follower").status().snapshot_index < world.node().store.tokens.get("app").create_revision:
         world.apply(Put("k", b"v"))
@@ -230,11 +231,11 @@ def test_a_node_that_has_restarted_trusts_no_token_of_its_snapshot_until_it_has_
     cluster.restart(follower)
     world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
     assert world.node(follower).store.tokens.get("app")
-    assert world.begin("GET", "/kv?stale", app, node=follower).problem == "not_caught_up"
-    assert world.begin("GET", "/kv?stale", BEARER, node=follower).code == 200
+    assert world.begin("GET", "/kv/k?stale", app, node=follower).problem == "not_caught_up"
+    assert world.begin("GET", "/kv/k?stale", BEARER, node=follower).code == 200
     rejoin(cluster, follower)
     settle(cluster)
-    assert world.begin("GET", "/kv?stale", app, node=follower).code == 401
+    assert world.begin("GET", "/kv/k?stale", app, node=follower).code == 401
 
 
 def test_a_node_that_is_far_behind_trusts_no_token(world, monkeypatch):
