@@ -71,7 +71,7 @@ class Measurement:
 def measure_routes(run: BenchmarkRun, rows: Sequence[RouteRow] = TABLE) -> None:
     """the longest turn and the peak of memory for the largest request of each route, on nodes with the limits for 512 MiB"""
     results: dict[str, Measurement] = {}
-    with run.minicloud(command=small_timed_node.COMMAND, auth_token=ADMIN_TOKEN) as system:
+    with run.minicloud(command=small_timed_node.COMMAND, auth_token=ADMIN_TOKEN, auth_reads=False) as system:
         stage = PreparedCluster(system.cluster, min(run.keys, KEYS))
         stage.fill()
         print_head("route", "request", "alone", f"{AT_ONCE} at once", "peak of memory", f"statuses of the {AT_ONCE}")
