@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from minicloud.storage.extent import EXTENT_FILE
 from tests.support.cluster import nodes_in
 from tests.support.ports import free_ports
 from tests.support.processes import NODE, PYTHON_M_TWISTED, TWIST, TWISTD, run
@@ -110,7 +111,7 @@ def test_invalid_tls_files_are_reported_on_one_line(tmp_path: Path) -> None:
             assert files_below(tmp_path) == before
 
 
-def test_a_data_folder_of_another_cluster_is_reported_on_one_line_and_not_changed(tmp_path: Path) -> None:
+def test_a_data_folder_of_another_cluster_is_reported_on_one_line_and_keeps_its_data(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         ours = nodes.add("ours", bootstrap_expect=1)
         assert ours.start().wait_ready().end() == 0
@@ -120,4 +121,9 @@ def test_a_data_folder_of_another_cluster_is_reported_on_one_line_and_not_change
         assert failed.returncode == 1
         assert failed.stderr.startswith(f"minicloud: {ours.config}: data_dir: expected a data folder of cluster ")
         assert failed.stderr.count("\n") == 1
-        assert files_below(tmp_path / "data" / "ours") == before
+        after = files_below(tmp_path / "data" / "ours")
+        # The node had opened the folder, so the record ceases to promise that it was stopped in order.
+        old, new = (files.pop(EXTENT_FILE).partition(b'"content":')[2] for files in (before, after))
+        assert b'"is_final":true' in old
+        assert new == old.replace(b'"is_final":true', b'"is_final":false')
+        assert after == before
