@@ -328,7 +328,7 @@ def test_an_added_node_gets_the_settings_that_all_others_share(init: Init) -> No
     lines = init("--add", "node4=10.0.0.4")
     settings = started(PROD / "node4")
     assert (settings.max_value_bytes, settings.election_timeout_ms) == (4 * 2**20, (2000, 3000))
-    assert (settings.follower_writes, settings.auth_reads) == ("redirect", False)
+    assert (settings.follower_writes, settings.auth_reads) == ("redirect", None)
     assert (settings.node_id, settings.data_dir.name) == ("node4", "data")
     assert lines[1:3] == [
         "prod/node4/node.yaml: has follower_writes, max_value_bytes, election_timeout_ms and auth_reads as on the other nodes.",
