@@ -46,8 +46,9 @@ def test_a_member_that_is_too_old_gets_no_link_and_both_sides_say_what_to_do(log
     world = world_of(founding_format=OLDEST_PEER_FORMAT - 1)
     world.machines["n3"].format = OLDEST_PEER_FORMAT - 1
     world.restart("n3")
-    leader = elect(world, "n1")
-    write(world, via="n1")
+    world.until(lambda: world.leader is not None, ELECTION_S, "the others elect a leader")
+    leader = leader_of(world)
+    write(world, via=leader.node_id)
     world.run(2.0)
     assert world.process("n3").raft.leader_id is None
     assert leader.node.status().failed_links == {"n3": "too_old"}
