@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from minicloud.common.system.folder_pointers import find_pointer
+from minicloud.common.system.folder_pointers import INNER_POINTER, find_pointer
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
@@ -23,7 +23,8 @@ def holds_store(folder: Path) -> bool:
     try:
         if files.has(IDENTITY_FILE) or files.has(HARD_STATE_FILE):
             return True
-        return bool(segment_numbers(files) or snapshot_paths(files))
+        # A pointer may take the place of the snapshots. Systems differ in the error for listing it.
+        return bool(segment_numbers(files) or (not (folder / INNER_POINTER).is_file() and snapshot_paths(files)))
     except NotADirectoryError:
         return False
     except OSError:  # We may not look into the folder, so we must not pass over it.

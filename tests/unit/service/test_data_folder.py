@@ -14,6 +14,7 @@ from minicloud.service.data_folder import choose_data_folder, existing_data_fold
 from minicloud.storage.errors import StorageError
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
+from tests.support.processes import POWERSHELL
 from tests.support.synced_folders import enter_synced_folder
 
 DATA = Path("data/node1")
@@ -203,9 +204,9 @@ def test_a_synced_store_is_refused_until_the_command_in_the_message_has_moved_it
         DATA.parent.mkdir()
         DATA.write_text(str(Path("moved").absolute()), encoding="utf-8")
     command = refusal(synced).partition("with this command: ")[2]
-    shell = ("powershell", "-Command") if sys.platform == "win32" else ("sh", "-c")
-    if shutil.which(shell[0]) is None:
-        pytest.skip(f"there is no {shell[0]}")
+    if sys.platform == "win32" and POWERSHELL is None:
+        pytest.skip("PowerShell is not installed")
+    shell = (POWERSHELL, "-Command") if sys.platform == "win32" else ("sh", "-c")
     subprocess.run([*shell, command], cwd=tmp_path, check=True)
     folder = choose(synced).path
     assert folder.is_relative_to(tmp_path / "local")
