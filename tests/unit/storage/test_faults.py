@@ -447,16 +447,17 @@ def test_a_partial_write_that_cannot_be_truncated_stops_the_node():
     assert open_storage(files).recovered.entries == tuple(entries(1, 3))
 
 
-def test_a_snapshot_that_may_not_be_renamed_changes_nothing():
+@pytest.mark.parametrize(("fault", "message"), [("is_read_only", "cannot rename"), ("is_blocked", "cannot open")])
+def test_a_snapshot_that_may_not_be_renamed_changes_nothing(fault, message):
     files = MemoryFiles()
     storage = open_in_cluster(files)
     append_synced(storage, entries(1, 6))
     take_snapshot(storage, meta(2))
     writer = storage.create_snapshot(meta(4))
-    files.is_blocked = True
-    with pytest.raises(FolderUnreachable, match="cannot rename"):
+    setattr(files, fault, True)
+    with pytest.raises(FolderUnreachable, match=message):
         writer.commit()
-    files.is_blocked = False
+    setattr(files, fault, False)
     writer.abort()
     assert storage.snapshot == meta(2)
     assert len(files.list("snapshots")) == 1
