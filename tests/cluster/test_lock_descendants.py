@@ -138,7 +138,9 @@ def test_none_outlives_a_lost_lock(node: Node, tmp_path: Path) -> None:
 def test_none_is_left_when_the_lock_of_a_holder_that_is_cut_off_expires(node: Node, tmp_path: Path) -> None:
     with (
         Relay(node.http_port) as relay,
-        locked(node, tmp_path, "--ttl", f"{HELD_TTL_S}s", "--server", f"127.0.0.1:{relay.port}") as job,
+        locked(
+            node, tmp_path, "--ttl", f"{HELD_TTL_S}s", "--server", f"127.0.0.1:{relay.port}", "--pass-connection"
+        ) as job,
     ):
         relay.is_cut = True
         wait_for(lambda: not is_held(node), "the lock expires")
