@@ -1,7 +1,7 @@
 """Connections to the nodes' HTTP servers. As with TCP, bytes arrive in order and in any pieces, and a cut only delays them.
 
 Both ends have a buffer of ``Tcp.buffer_bytes``. A process that is paused receives that much. The rest waits at the sender, whose
-producer is paused when its own buffer is full, too.
+producer is paused when its own buffer is full, too. The kernel sends what is in that buffer, also while the process waits for its disk.
 
 A program that aborts a connection drops what it has not sent. Behind a proxy, those bytes still arrive when a cut ends, because the proxy
 closes its connection to the node without a reset.
@@ -148,6 +148,8 @@ class End:
         self._protocol: Any = None
         self._producer: Any = None
         self._unsent = bytearray()
+        self._written_at = 0.0
+        """When the process last wrote or closed. That is later than the clock says if it had to wait for its disk first."""
         self._unread_bytes = 0
         """What has arrived while the process is paused."""
         self._is_sending = False
@@ -197,7 +199,9 @@ class End:
         if not self._is_sending:
             self._is_sending = True
             pause_s = max(pause_s, self._world.network.stalled_s(self.host, self.other.host))
-            leaves_at = max(self._world.clock.rightNow, self.process.busy_until) + pause_s
+            kernel_has_all = len(self._unsent) <= self._tcp.buffer_bytes
+            ready_at = self._written_at if kernel_has_all else self.process.busy_until
+            leaves_at = max(self._world.clock.rightNow, ready_at) + pause_s
             self._world.clock.call_at(leaves_at + self._tcp.delay(), self._arrive)
 
     def _arrive(self) -> None:
@@ -258,6 +262,7 @@ class End:
     def _close(self, here: Exception, there: Exception) -> None:
         self.disconnecting = True
         self._last_word = there
+        self._written_at = self.process.busy_until
         self._world.clock.call_in(0, self._lose, here)
         self._send()
 
@@ -298,6 +303,7 @@ class End:
                 self._tcp.delayed[host, mark] = self
                 self._world.clock.call_in(PROXY_GIVES_UP_S, self._abandon)
         self._unsent += data
+        self._written_at = self.process.busy_until
         self._send()
         if len(self._unsent) > self._tcp.buffer_bytes and self._producer is not None and not self._is_full:
             self._world.counts["send buffer full"] += 1
