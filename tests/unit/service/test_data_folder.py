@@ -4,10 +4,12 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from minicloud.common.errors import StartError
+from minicloud.common.system import folder_pointers
 from minicloud.common.system.folder_pointers import DataFolder
 from minicloud.config import load_settings
 from minicloud.service.data_folder import choose_data_folder, existing_data_folder
@@ -196,19 +198,30 @@ def test_recovery_finds_a_store_behind_a_pointer_and_in_a_synced_folder(synced):
     assert existing_data_folder(load_settings(synced, REQUIRED)) == DATA
 
 
-@pytest.mark.medium(but_first=1)
-@pytest.mark.parametrize("is_behind_pointer", [False, True])
-def test_a_synced_store_is_refused_until_the_command_in_the_message_has_moved_it(synced, tmp_path, is_behind_pointer):
+def move_with_the_command_in_the_message(config: Path, tmp_path: Path, is_behind_pointer: bool, *shell: str) -> None:
     make_store(Path("moved") if is_behind_pointer else DATA)
     if is_behind_pointer:
         DATA.parent.mkdir()
         DATA.write_text(str(Path("moved").absolute()), encoding="utf-8")
-    command = refusal(synced).partition("with this command: ")[2]
-    if sys.platform == "win32" and POWERSHELL is None:
-        pytest.skip("PowerShell is not installed")
-    shell = (POWERSHELL, "-Command") if sys.platform == "win32" else ("sh", "-c")
+    command = refusal(config).partition("with this command: ")[2]
     subprocess.run([*shell, command], cwd=tmp_path, check=True)
-    folder = choose(synced).path
+    folder = choose(config).path
     assert folder.is_relative_to(tmp_path / "local")
     assert (folder / "identity.json").read_text() == "content"
     assert not list(Path().rglob("identity.json"))
+
+
+@pytest.mark.medium(but_first=1)
+@pytest.mark.skipif(sys.platform == "win32", reason="on Windows, the command is for PowerShell")
+@pytest.mark.parametrize("is_behind_pointer", [False, True])
+def test_a_synced_store_is_refused_until_the_command_in_the_message_has_moved_it(synced, tmp_path, is_behind_pointer):
+    move_with_the_command_in_the_message(synced, tmp_path, is_behind_pointer, "sh", "-c")
+
+
+@pytest.mark.powershell
+@pytest.mark.skipif(POWERSHELL is None, reason="needs PowerShell")
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_behind_pointer", [False, True])
+def test_the_command_for_windows_moves_a_synced_store(synced, tmp_path, monkeypatch, is_behind_pointer):
+    monkeypatch.setattr(folder_pointers, "sys", SimpleNamespace(platform="win32"))
+    move_with_the_command_in_the_message(synced, tmp_path, is_behind_pointer, POWERSHELL, "-NoProfile", "-Command")
