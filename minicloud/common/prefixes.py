@@ -6,8 +6,9 @@ Prefixes such as ``shop/``, ``session:`` and ``job-`` have no neighbours.
 
 - A request that acts on existing keys is refused if it would reach a neighbour.
 - A request that also concerns later keys is refused if its prefix is open-ended.
+- An undo and a merge are refused if their prefix is empty, as from a variable that was not set.
 
-The option ``raw_prefix`` turns both checks off.
+The option ``raw_prefix`` turns these checks off.
 """
 
 from __future__ import annotations
@@ -48,6 +49,11 @@ def open_end_problem(prefix: str, option: str) -> str | None:
     if not is_open_ended(prefix):
         return None
     return f"The prefix {prefix!r} ends in a letter or a digit, so it is no folder. {_advice(prefix, option)}"
+
+
+def empty_prefix_problem(option: str) -> str:
+    """Return why an empty prefix is refused. ``option`` is how the user spells ``raw_prefix``."""
+    return f"The prefix is empty, so it matches all keys. Give a folder, such as 'shop/'. For all keys, add {option}."
 
 
 def _advice(prefix: str, option: str) -> str:

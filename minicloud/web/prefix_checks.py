@@ -6,8 +6,14 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any
 
-from minicloud.common.prefixes import folder_of, is_open_ended, neighbour_problem, open_end_problem
-from minicloud.http.problems import Code
+from minicloud.common.prefixes import (
+    empty_prefix_problem,
+    folder_of,
+    is_open_ended,
+    neighbour_problem,
+    open_end_problem,
+)
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.ranges import KeyRange, end_of_prefix
 from minicloud.kv.store import Store
 from minicloud.web.options import FLAG, option
@@ -15,9 +21,14 @@ from minicloud.web.options import FLAG, option
 _OPTION = "raw_prefix, or --raw-prefix in cloudctl (upgrade a cloudctl that lacks it)"
 
 
-def raw_prefix_option() -> Any:
+def raw_prefix_option(accepted: str = "a prefix such as `shop`, although it also matches `shopping/`") -> Any:
     """Declare the parameter ``raw_prefix``."""
-    return option(FLAG, "Accept a prefix such as `shop`, although it also matches `shopping/`.", default=False)
+    return option(FLAG, f"Accept {accepted}.", default=False)
+
+
+def empty_prefix_refusal() -> Problem:
+    """Return the error for an empty prefix without ``raw_prefix``."""
+    return Code.BAD_PARAMETER(empty_prefix_problem("raw_prefix (upgrade a client that lacks it)"))
 
 
 def check_neighbours(store: Store, prefix: str, *, with_deleted: bool) -> None:

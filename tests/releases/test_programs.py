@@ -30,12 +30,14 @@ def test_the_python_example_of_its_readme_runs(client, source_of, old, tmp_path)
 def test_everyday_jobs_work_across_the_upgrade(older, old, tmp_path):
     (tmp_path / "shop.env").write_text("HOST=db1\nPORT=5432\n")
     (tmp_path / "txn.json").write_text('{"then":[{"put":{"key":"shop/SIZE","value":"8"}}]}')
+    (tmp_path / "editor.py").write_text("import pathlib, sys; pathlib.Path(sys.argv[1]).write_text('edited')")
+    editor = f'"{sys.executable}" editor.py'
     of_cloudctl, of_node = (old, {}) if older == "cloudctl" else ({}, old)
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("node1", bootstrap_expect=1).start(**of_node).wait_ready()
 
         def cloudctl(words):
-            done = run(tmp_path, CLOUDCTL, "-s", node.url, *shlex.split(words), **of_cloudctl)
+            done = run(tmp_path, CLOUDCTL, "-s", node.url, *shlex.split(words), VISUAL=editor, **of_cloudctl)
             assert done.returncode == 0, (words, done.stderr)
             return done.stdout
 
@@ -47,6 +49,8 @@ def test_everyday_jobs_work_across_the_upgrade(older, old, tmp_path):
         assert cloudctl("get shop/HOST") == "db1"
         cloudctl("txn txn.json")
         cloudctl("import shop.env --prefix staging/")
+        cloudctl("edit staging/HOST --yes")
+        assert cloudctl("get staging/HOST") == "edited"
         cloudctl("copy staging/ test/ --yes")
         assert cloudctl("list test/").split() == ["test/HOST", "test/PORT"]
         cloudctl("delete --prefix test/")

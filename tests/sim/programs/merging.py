@@ -40,6 +40,7 @@ class Merge:
             self.prefix,
             {name: value for name, value in named.items() if value is not None},
             merge=True,
+            raw_prefix=not self.prefix,
             delete=[name for name, value in named.items() if value is None],
             if_revisions={key.removeprefix(self.prefix): seen for key, seen in self.revisions.items()},
             **options,

@@ -64,7 +64,9 @@ def tickets(network, method):
         pytest.param(lambda kv: kv.move("a", "b"), Conflict, id="move"),
         pytest.param(lambda kv: kv.copy("a", "b"), Conflict, id="copy"),
         pytest.param(lambda kv: kv.copy("missing", "b"), NotFound, id="missing source"),
-        pytest.param(lambda kv: kv.apply("", {"b": 1}, merge=True, if_revisions={"b": 0}), Conflict, id="merge"),
+        pytest.param(
+            lambda kv: kv.apply("", {"b": 1}, merge=True, if_revisions={"b": 0}, raw_prefix=True), Conflict, id="merge"
+        ),
         pytest.param(lambda kv: kv.lock("b", 10, at_least="1h").acquire(), LockTaken, id="lock"),
     ],
 )

@@ -69,6 +69,41 @@ def test_a_retry_learns_of_its_success_although_a_neighbour_has_appeared(world, 
     assert (retry.json["revision"], world.value("shopping/cart")) == (first.json["revision"], b"v")
 
 
+@pytest.mark.medium(but_first=1)
+@pytest.mark.parametrize("action", [action for action in OF_THE_HISTORY if "/undo" in action])
+def test_an_undo_does_not_take_an_empty_prefix_for_all_keys(world, node, action):
+    before = world.revision()
+    refused = act(world, action, "prefix=", node)
+    assert (refused.problem, world.revision()) == ("bad_parameter", before) and "raw_prefix" in refused.json["detail"]
+    assert act(world, action, "prefix=&raw_prefix", node).code == 200
+
+
+@pytest.mark.medium(but_first=1)
+@pytest.mark.parametrize(
+    ("flag", "body", "status"),
+    [
+        ("", {"values": {"host": "new"}}, 400),
+        ("", {"values": {"host": "v"}}, 400),
+        ("", {"delete": ["host"]}, 400),
+        ("", {"values": {"host": "new", "port": "1"}, "if_revisions": {"port": 0}}, 400),
+        ("&dry_run", {"values": {"host": "new"}}, 400),
+        ("", {"values": {"port": "1"}, "if_revisions": {"port": 0}}, 200),
+        ("&dry_run", {"values": {"host": "v"}}, 200),  # The edit of 0.19 begins like this.
+    ],
+)
+def test_a_merge_with_an_empty_prefix_needs_a_condition_for_each_key(world, node, flag, body, status):
+    def merge(query):
+        return world.ask("POST", f"/apply?merge&prefix={query}", JSON, json.dumps(body).encode(), node=node)
+
+    world.fill(["host"])
+    before = world.revision()
+    response = merge(flag)
+    assert response.code == status
+    if status == 400:
+        assert world.revision() == before and "raw_prefix" in response.json["detail"]
+        assert merge(f"{flag}&raw_prefix").code == 200
+
+
 def test_a_listing_and_consuls_routes_take_any_prefix(world):
     world.fill(["shop/a", "shopping/cart"])
     assert len(world.ask("GET", "/kv?prefix=shop").json["items"]) == 2

@@ -42,7 +42,7 @@ def test_a_merge_and_a_copy_touch_only_the_named_keys(network, real):
     done = network.result(real.apply("app/", {"db": {"port": 1}}, merge=True, delete=["a"], if_revisions={"a": seen}))
     assert (done.written, done.deleted) == (1, 1)
     with pytest.raises(Conflict, match="new/b") as caught:
-        network.result(real.apply("", {"new/b": "3"}, merge=True, if_revisions={"new/b": 0}))
+        network.result(real.apply("", {"new/b": "3"}, merge=True, if_revisions={"new/b": 0}, raw_prefix=True))
     assert caught.value.problem.document["key"] == "new/b"
     assert [item.key for item in network.result(real.page()).items] == ["app/b", "app/db/port", "new/b"]
 

@@ -14,6 +14,7 @@ RULES = [{"prefix": "shop/", "versions": 100, "age": "3600s"}]
 def sent(network):
     """Returns the parameters of the last request that a call sends."""
     answer = {"rules": RULES, "history_bytes": 0, "max_history_bytes": 1, "changed": True, "deleted": 0, "revision": 1}
+    answer |= {"written": 0, "changes": []}
     network.serve(SERVER, always=document(answer))
 
     def sent(call):
@@ -30,6 +31,28 @@ def test_a_node_that_cannot_check_a_prefix_gets_a_parameter_that_it_refuses(sent
     assert sent(lambda kv: kv.forget(prefix="shop", raw_prefix=True))["raw_prefix"] == ""
     assert sent(lambda kv: kv.remove_history_rule(""))["all"] == "false"
     assert "all" not in sent(lambda kv: kv.remove_history_rule("shop/"))
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda kv, **options: kv.undo(prefix="", at=1, **options),
+        lambda kv, **options: kv.undo(prefix="", by="ann", since=1, **options),
+        lambda kv, **options: kv.apply("", {"a": 1}, merge=True, **options),
+        lambda kv, **options: kv.apply("", {"a": 1}, merge=True, delete=["b"], if_revisions={"a": 0}, **options),
+    ],
+)
+def test_an_empty_prefix_needs_raw_prefix(sent, network, call):
+    with pytest.raises(ValueError, match="raw_prefix=True"):
+        sent(call)
+    assert network.seen == []
+    assert sent(lambda kv: call(kv, raw_prefix=True)).items() >= {("prefix", ""), ("raw_prefix", "")}
+
+
+def test_a_merge_with_a_condition_for_each_key_sends_nothing_that_0_19_refuses(sent):
+    assert "raw_prefix" not in sent(
+        lambda kv: kv.apply("", {"a": 1}, merge=True, if_revisions={"a": 7}, raw_prefix=True)
+    )
 
 
 def test_a_rule_is_sent_with_both_limits(sent):

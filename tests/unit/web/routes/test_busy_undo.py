@@ -241,7 +241,7 @@ def test_any_number_of_keys_in_use_may_stay_as_they_are(world, damaged, monkeypa
         "by=(anonymous)&since={at}&prefix=bank/",
         "by=(anonymous)&since=1&prefix=web/",
         "by=other&since={at}&prefix=web/",
-        "prefix=&at={at}",
+        "prefix=&raw_prefix&at={at}",
         "key=bank/balance",
         "revision={last}",
     ],
