@@ -39,12 +39,20 @@ def test_a_prefix_that_reaches_a_neighbour_needs_an_option(cloudctl, world, comm
     assert "raw-prefix" not in cloudctl(*command.split(), "--raw-prefix").err
 
 
-@pytest.mark.parametrize("command", ["delete", "forget"])
-def test_nobody_is_asked_about_a_prefix_that_is_refused(by_hand, world, monkeypatch, command):
+@pytest.mark.parametrize(
+    ("command", "named", "option"),
+    [
+        ("delete --prefix shop", "shopping/", "--raw-prefix"),
+        ("forget --prefix shop", "shopping/", "--raw-prefix"),
+        ("history-rule set shop --versions 0", "'shop/'", "--raw-prefix"),
+        ("history-rule set --versions 0", "all keys", "--all"),
+    ],
+)
+def test_nobody_is_asked_about_a_prefix_that_is_refused(by_hand, world, monkeypatch, command, named, option):
     answer(monkeypatch, "y")
-    refused = by_hand(command, "--prefix", "shop")
-    assert refused.status == 1 and "shopping/" in refused.err and "[y/N]" not in refused.err
-    accepted = by_hand(command, "--prefix", "shop", "--raw-prefix")
+    refused = by_hand(*command.split())
+    assert refused.status == 1 and named in refused.err and "[y/N]" not in refused.err
+    accepted = by_hand(*command.split(), option)
     assert accepted.status == 0 and "[y/N]" in accepted.err
 
 
@@ -80,7 +88,7 @@ def test_an_import_takes_a_raw_prefix(cloudctl, world, monkeypatch):
 )
 def test_an_import_does_not_select_a_neighbour_from_its_file(cloudctl, monkeypatch, options, count):
     pipe_in(monkeypatch, b'{"db": {"host": "a"}, "dba": {"name": "b"}}')
-    done = cloudctl("import", "-", "--dry-run", "-o", "json", *options.split())
+    done = cloudctl("import", "-", "--dry-run", "--overwrite", "-o", "json", *options.split())
     assert (json.loads(done.out)["count"] if done.status == 0 else None) == count
 
 

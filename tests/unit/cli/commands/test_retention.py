@@ -24,16 +24,18 @@ def test_rules_are_set_listed_and_removed(cloudctl, world):
     assert "keeps no history" in cloudctl("history-rule", "list").err
 
 
-def test_removing_the_rule_for_all_keys_needs_an_answer_on_a_terminal(cloudctl, by_hand, network, monkeypatch):
+@pytest.mark.parametrize("command", ["remove --all", "set app/ --versions 0"])
+def test_erasing_versions_needs_an_answer_on_a_terminal(cloudctl, by_hand, network, monkeypatch, command):
     serve_rules(network, ("", 10, "30d"))
-    words = ("history-rule", "remove", "--all")
+    words = ("history-rule", *command.split())
     answer(monkeypatch, "n")
     declined = by_hand(*words)
     assert (declined.status, changes(network)) == (1, [])
     assert "[y/N]" in declined.err and SERVER in declined.err
+    assert "keep up to 10 earlier versions" in declined.err and "Keep no earlier versions" in declined.err
     for unasked in (cloudctl(*words), by_hand(*words, "--yes")):
         assert unasked.status == 0
-        assert "erased for good" in unasked.err and "[y/N]" not in unasked.err
+        assert "Warning" not in unasked.err and "[y/N]" not in unasked.err
     answer(monkeypatch, "y")
     assert by_hand(*words).status == 0
     assert len(changes(network)) == 3
@@ -52,11 +54,11 @@ def test_removing_the_rule_for_all_keys_needs_an_answer_on_a_terminal(cloudctl, 
         (("remove", "none/"), False),
     ],
 )
-def test_any_other_stricter_rule_gets_a_warning(cloudctl, network, monkeypatch, terminal, words, is_stricter):
+def test_only_a_stricter_rule_gets_a_question(by_hand, network, monkeypatch, words, is_stricter):
     serve_rules(network, ("", 10, "30d"), ("config/", 100, "30d"), ("logs/", 0, "30d"))
     answer(monkeypatch, "n")
-    done = cloudctl("history-rule", *words, on=terminal)
-    assert (done.status, "Warning: " in done.err) == (0, is_stricter)
+    done = by_hand("history-rule", *words)
+    assert (done.status, "[y/N]" in done.err, len(changes(network))) == ((1, True, 0) if is_stricter else (0, False, 1))
 
 
 @pytest.mark.parametrize(("prefix", "named"), [("logs/old/", "logs/old/"), ("l", "logs/"), ("app/", None)])
