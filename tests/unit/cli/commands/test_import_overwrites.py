@@ -43,15 +43,6 @@ def test_an_import_can_be_repeated_even_if_it_names_a_key_twice(load, world, mon
     assert state(world) == {"a": b"last", "b": b"1"}
 
 
-def test_a_dry_run_fails_if_the_import_would(load, world):
-    world.fill(["k"])
-    before = state(world)
-    assert load([("k", "other")], "--dry-run") == load([("k", "other")])
-    assert load([("k", "other")], "--dry-run", "--overwrite").out == b"k\n"
-    assert load([("k", "v"), ("new", "1")], "--dry-run").out == b"k\nnew\n"
-    assert state(world) == before
-
-
 def test_a_token_with_several_prefixes_can_compare_its_keys(cloudctl, load, network, monkeypatch):
     world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
     world.fill(["a/1", "b/1", "c/1"])

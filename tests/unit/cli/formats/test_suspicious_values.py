@@ -53,5 +53,5 @@ def test_what_is_deliberate_or_not_stored_gets_no_warning(form, text):
 @pytest.mark.parametrize("text", ["a/x: 1\xa0\nb/x: 1\xa0", "a/x=1\xa0\nb/x=1\xa0"])
 def test_an_import_warns_only_of_the_keys_that_it_takes(cloudctl, monkeypatch, text):
     pipe_in(monkeypatch, text.encode())
-    messages = cloudctl("import", "-", "--only", "a/", "--dry-run", "--overwrite").err
+    messages = cloudctl("import", "-", "--only", "a/", "--dry-run").err
     assert "'a/x'" in messages and "'b/x'" not in messages
