@@ -291,6 +291,17 @@ def test_the_options_for_the_display_apply(cloudctl, shop, editor, monkeypatch):
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("name", ["shop/", "shop/host"])
+def test_a_missing_token_is_named_before_the_editor_opens(cloudctl, network, editor, monkeypatch, name):
+    simulated_cluster(network, monkeypatch, with_tokens=True)
+    assert cloudctl("put", "shop/host", "db").status == 0
+    monkeypatch.delenv("AUTH_TOKEN")
+    assert cloudctl("get", "shop/host").status == 0
+    refused = cloudctl("edit", name, "--yes")
+    assert refused.status != 0
+    assert "token" in refused.err
+
+
 def test_a_token_needs_only_the_keys_that_it_changes(cloudctl, network, editor, drafts, monkeypatch, tmp_path):
     simulated_cluster(network, monkeypatch, with_tokens=True)
     for name, value in SHOP.items():
