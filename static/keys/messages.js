@@ -6,8 +6,9 @@ import { checkRightsAgain, hasSignedIn } from "../rights.js";
 import { askForToken, askToSignIn, rejectionText } from "../token.js";
 import { untilNextToken } from "../token-requests.js";
 
-/** After a save with an unknown outcome, no message may claim that nothing is saved. */
+/** After a write with an unknown outcome, no message may claim that nothing was changed. */
 export const EARLIER_SAVE = "Your earlier save may have taken effect.";
+export const EARLIER_DELETE = "Your earlier delete may have taken effect.";
 
 /** Maps a place to the view that has nothing to show if a read for that place is refused. */
 const VIEW_OF = { tree: "keys", recent: "recent", locks: "locks", services: "services" };
@@ -23,6 +24,11 @@ export function startMessages() {
     waiting.clear();
     requests.forEach((repeat) => repeat());
   });
+}
+
+/** Wraps `say(level, text)`, so that each message ends with `doubt`, a sentence about a write whose outcome is unknown. */
+export function withDoubt(say, doubt) {
+  return (level, text) => say(level === "bad" ? level : "warn", `${text} ${doubt}`.trim());
 }
 
 /** Shows a message beside the value. */
