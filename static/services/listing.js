@@ -2,6 +2,7 @@
 
 import { getJson, READ_TIMEOUT_MS } from "../api.js";
 import { mayRead, ownPrefixes } from "../rights.js";
+import { now } from "./clock.js";
 import { SERVICES_PREFIX } from "./records.js";
 
 /** @import { Item } from "./records.js" */
@@ -10,7 +11,7 @@ import { SERVICES_PREFIX } from "./records.js";
  * @typedef {object} Listing
  * @property {Item[]} items
  * @property {number} revision No part of the listing is from a later revision.
- * @property {number} readAt When the read began, by `performance.now()`.
+ * @property {number} readAt When the read began, by the clock of clock.js.
  */
 
 /** The most that a node sends in one page. */
@@ -31,7 +32,7 @@ export function readablePrefixes(prefix) {
  * @returns {Promise<Listing>}
  */
 export async function listRecords({ isStale }) {
-  const readAt = performance.now();
+  const readAt = now();
   const pages = (await Promise.all(readablePrefixes(SERVICES_PREFIX).map((prefix) => pagesOf(prefix, isStale)))).flat();
   // The prefixes of a token may overlap, so a key can be in several listings.
   const byKey = new Map(pages.flatMap(({ items }) => items).map((item) => [item.key, item]));

@@ -10,8 +10,9 @@ import { spelledOut } from "../keys/names.js";
 import { onRights } from "../rights.js";
 import { count } from "../text.js";
 import { showCards } from "./cards.js";
+import { keepRedrawing, nextRedraw, now } from "./clock.js";
 import { listRecords, readablePrefixes } from "./listing.js";
-import { servicesIn } from "./overview.js";
+import { agedBy, servicesIn } from "./overview.js";
 import { SERVICES_PREFIX } from "./records.js";
 
 /** @import { Listing } from "./listing.js" */
@@ -20,6 +21,8 @@ import { SERVICES_PREFIX } from "./records.js";
 /** The pause between two reads while this view is shown, and while another view is. */
 const SHOWN_PAUSE_MS = 1000;
 const BACKGROUND_PAUSE_MS = 4000;
+/** The time that a slow read may take without interrupting green. */
+const SLOW_READ_MS = 3000;
 /** After a save, the shorter pause applies to at most this many reads. A trial of `run` takes 10 s. */
 const MAX_QUICK_READS = 30;
 /** How many services the header names. */
@@ -27,9 +30,13 @@ const MAX_NAMED = 3;
 
 /** @type {Service[]} */
 let services = [];
+/** When the ages of their records were last known. Without a leader, those ages stand still. */
+let agesKnownAt = -Infinity;
 /** @type {((listing: Listing | null) => void)[]} */
 const listeners = [];
 let quickReads = { left: 0, areWanted: () => false };
+/** @type {(time: number) => boolean} */
+let needsReadBy = () => false;
 /** What the node has last told about itself. */
 let node = { appliedIndex: 0, hasLeader: true };
 /**
@@ -59,6 +66,7 @@ export function startServices() {
     wasShown = isShown();
   });
   document.addEventListener("visibilitychange", restart);
+  keepRedrawing(() => isShown() && services.length > 0 && showList());
   return { onCluster };
 }
 
@@ -83,6 +91,14 @@ export function readOftenWhile(areWanted) {
   quickReads = { left: MAX_QUICK_READS, areWanted };
   readIndex = null; // The node may not have told us of the save yet.
   if (areWanted()) restart();
+}
+
+/**
+ * Shortens a pause if something on the page needs newer records by its end.
+ * @param {(time: number) => boolean} isNeededBy
+ */
+export function readSoonIf(isNeededBy) {
+  needsReadBy = isNeededBy;
 }
 
 /** @param {{status: {applied_index: number, leader_id: string | null}}} state */
@@ -120,7 +136,7 @@ async function refresh() {
       readIndex = appliedIndex;
       show(listing);
     } else {
-      listeners.forEach((listener) => listener({ items: [], revision: appliedIndex, readAt: performance.now() }));
+      listeners.forEach((listener) => listener({ items: [], revision: appliedIndex, readAt: now() }));
     }
   } catch (error) {
     if (!isRequestError(error)) throw error;
@@ -132,26 +148,33 @@ async function refresh() {
     showOutOfDate(/** @type {Error} */ (error));
   }
   quickReads.left = quickReads.areWanted() ? quickReads.left - 1 : 0;
-  timer = setTimeout(refresh, isShown() || quickReads.left > 0 ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
+  const isUrgent = isShown() || quickReads.left > 0 || needsReadBy(now() + BACKGROUND_PAUSE_MS + SLOW_READ_MS);
+  timer = setTimeout(refresh, isUrgent ? SHOWN_PAUSE_MS : BACKGROUND_PAUSE_MS);
 }
 
 /** @param {Listing | null} listing Null if the node has refused to show the records. */
 function show(listing) {
   services = servicesIn(listing?.items ?? []);
   showInHeader(services.filter(({ needsAttention }) => needsAttention));
-  showCards(services);
+  if (listing !== null && node.hasLeader) agesKnownAt = listing.readAt;
   const mayRead = readablePrefixes(SERVICES_PREFIX).length > 0;
   byId("no-services").hidden = services.length > 0;
   setText("no-services-title", mayRead ? "No services yet" : "Your token may not read any service");
   byId("no-services-rights").hidden = mayRead;
-  setText("services-count", services.length === 0 ? "" : summaryOf(services));
   showMessage("services-message", "none", "");
+  showList();
   listeners.forEach((listener) => listener(node.hasLeader ? listing : null));
+}
+
+function showList() {
+  const seconds = (nextRedraw() - agesKnownAt) / 1000;
+  const aged = services.map((service) => agedBy(service, seconds));
+  showCards(aged);
+  setText("services-count", aged.length === 0 ? "" : summaryOf(aged));
 }
 
 /** @param {Error} error */
 function showOutOfDate(error) {
-  setText("services-count", "");
   showMessage("services-message", "bad", `The list is out of date. ${error.message}`);
   listeners.forEach((listener) => listener(null));
 }

@@ -18,7 +18,17 @@ from tests.dashboard.support.injections import MARKER, TEXTS
 from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.support.pairs_page import apply, begin, open_keys, preview, values_in
 from tests.dashboard.support.real_node import TOKEN, send, stored, until_diff
-from tests.dashboard.support.services_page import FAILED, publish, record, record_key
+from tests.dashboard.support.services_page import (
+    FAILED,
+    LONG_TTL_S,
+    READ_FAILS,
+    READ_HANGS,
+    publish,
+    record,
+    record_key,
+    replace_reads,
+    skip_time,
+)
 from tests.support.cluster import Node
 
 pytestmark = pytest.mark.takes_turns
@@ -30,8 +40,6 @@ REFUSED = {
     "reason": "'shop/pool' is wrong",
 }
 BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
-LONG_TTL_S = 3600
-"""With this TTL, a record counts as just written, however slow the machine is."""
 OLD = record(revision=1, newest_revision=1, checked_revision=1, applied_revision=1)
 WAITS = ["none", "Waiting for shop (0 of 1)…"]
 NO_EFFECT = [
@@ -42,8 +50,10 @@ NO_EFFECT = [
 """Also after the undo of a refused value: the program has never had other settings."""
 UNREAD = ["none", "The services cannot be read just now, so their state is unknown."]
 
-SKIP_SETTLING = "{ const now = performance.now.bind(performance); performance.now = () => now() + 6000; }"
-"""Puts the page's clock forward, so that the next records count as written long enough after the save."""
+SETTLING_S = 6
+"""After this time, a record counts as written long enough after the save."""
+
+STOP_CLOCKS = "for (const clock of [performance, Date]) { const now = clock.now(); clock.now = () => now; }"
 
 COUNT_PAUSES = """{
     const {setTimeout} = window;
@@ -113,20 +123,16 @@ async def read_services_now(page: Page) -> None:
     await page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
 
-def report(node: Node, service: str, instance: str, value: bytes) -> None:
-    publish(node, service, instance, value, LONG_TTL_S)
-
-
 def applied(revision: int, instances: int = 1, service: str = "shop") -> list[str]:
     return ["ok", f"{service}: {instances} of {instances} instances report that they have applied revision {revision}."]
 
 
 async def confirm(page: Page, node: Node, revision: int, instances: str = "a", service: str = "shop") -> None:
     """Let the instances report that they have applied a revision."""
-    await page.evaluate(SKIP_SETTLING)
+    await skip_time(page, SETTLING_S)
     fields = dict.fromkeys(("revision", "newest_revision", "checked_revision", "applied_revision"), revision)
     for instance in instances:
-        report(node, service, instance, record(**fields))
+        publish(node, service, instance, record(**fields))
     await read_services_now(page)
 
 
@@ -303,7 +309,7 @@ async def test_changes_says_what_the_service_made_of_an_undo(node: Node, browser
 async def test_a_large_undo_reports_a_service_beyond_its_preview(node: Node, browser: Browser) -> None:
     apply(node, "staging/", {"blog/title": "News", "shop/pool": "8"})
     revision = stored(node, "staging/shop/pool")["revision"]
-    report(node, "shop", "a", record(prefixes=("staging/shop/",), revision=1, newest_revision=1, checked_revision=1))
+    publish(node, "shop", "a", record(prefixes=("staging/shop/",), revision=1, newest_revision=1, checked_revision=1))
     keys = await open_keys(browser, node)
     page = keys.page
     await page.evaluate(CUT_PREVIEWS)
@@ -320,7 +326,7 @@ async def test_a_large_undo_reports_a_service_beyond_its_preview(node: Node, bro
 async def test_a_copy_that_skips_a_key_stays_a_warning(node: Node, browser: Browser) -> None:
     apply(node, "staging/", {"banner": "hello"})
     send(node, "PUT", "/kv/staging/session?ttl=1h", b"1")
-    report(node, "shop", "a", OLD)
+    publish(node, "shop", "a", OLD)
     keys = await begin(browser, node, "copy")
     await preview(keys, "shop/")
     await keys.page.click("pair-write")
@@ -330,7 +336,7 @@ async def test_a_copy_that_skips_a_key_stays_a_warning(node: Node, browser: Brow
 
 @pytest_twisted.ensureDeferred
 async def test_only_a_report_after_the_save_counts(node: Node, browser: Browser) -> None:
-    report(node, "shop", "a", OLD)
+    publish(node, "shop", "a", OLD)
     keys = await open_pool(browser, node)
     page = keys.page
     for write in (lambda: keys.edit("9"), keys.delete):
@@ -378,14 +384,14 @@ async def test_a_refusal_outlasts_its_service(node: Node, browser: Browser) -> N
 
 @pytest_twisted.ensureDeferred
 async def test_the_readers_are_those_of_the_moment_of_the_save(node: Node, browser: Browser) -> None:
-    report(node, "blog", "a", record(**FAILED))
+    publish(node, "blog", "a", record(**FAILED))
     keys = await open_pool(browser, node)
     page = keys.page
     await page.until_text("services-alert", "blog")
     await page.evaluate(HOLD_READS)
     send(node, "DELETE", f"/kv/{record_key('blog', 'a')}")
     for instance in "abc":
-        report(node, "<b>shop", instance, OLD)
+        publish(node, "<b>shop", instance, OLD)
     revision = revision_in(await keys.edit("9"))
     await confirm(page, node, revision, "abc", "<b>shop")
     await until_remarks(page, applied(revision, 3, "<b>shop"))
@@ -400,7 +406,7 @@ async def test_the_readers_are_those_of_the_moment_of_the_save(node: Node, brows
 
 @pytest_twisted.ensureDeferred
 async def test_a_value_that_was_already_stored_has_no_roll(node: Node, browser: Browser) -> None:
-    report(node, "shop", "a", OLD)
+    publish(node, "shop", "a", OLD)
     keys = await open_pool(browser, node)
     keys.page.expect_errors("status of 412")
     await keys.begin_edit("9")
@@ -427,7 +433,7 @@ async def test_an_error_in_on_change_is_amber_until_a_call_succeeds(node: Node, 
 
 @pytest_twisted.ensureDeferred
 async def test_a_later_change_ends_the_green_of_a_folder(node: Node, browser: Browser) -> None:
-    report(node, "shop", "a", OLD)
+    publish(node, "shop", "a", OLD)
     table = FolderPage(await open_keys(browser, node))
     page = table.page
     await table.follow_link("shop/")
@@ -466,7 +472,7 @@ async def test_names_and_reasons_stay_text(browser: Browser, nodes: FakeNodes) -
 @pytest_twisted.ensureDeferred
 async def test_an_idle_view_sends_only_the_reads_of_the_header(node: Node, browser: Browser) -> None:
     before = stored(node, "shop/pool")["revision"]
-    report(node, "shop", "a", record(**BLAMES_POOL, revision=1, newest_revision=before, checked_revision=before))
+    publish(node, "shop", "a", record(**BLAMES_POOL, revision=1, newest_revision=before, checked_revision=before))
     keys = await open_pool(browser, node)
     page = keys.page
     await page.until(f"{FOLLOWING} && document.getElementById('last-change').textContent !== ''")
@@ -492,20 +498,67 @@ async def test_an_idle_view_sends_only_the_reads_of_the_header(node: Node, brows
     await assert_idle()
 
 
-@pytest.mark.parametrize(
-    "response", ["Promise.reject(new TypeError())", "new Promise(() => {})"], ids=["fails", "hangs"]
-)
+async def open_green(browser: Browser, node: Node) -> tuple[Page, int]:
+    """Return a page whose save is green, and the revision of that save."""
+    publish(node, "shop", "a", OLD)
+    keys = await open_pool(browser, node)
+    revision = revision_in(await keys.edit("9"))
+    await confirm(keys.page, node, revision)
+    await until_remarks(keys.page, applied(revision))
+    return keys.page, revision
+
+
+async def redrawn_remarks(page: Page) -> list[list[str]]:
+    await read_services_now(page)
+    return await page.evaluate(lines_of("document.getElementById('key-remarks')"))
+
+
+@pytest.mark.parametrize("response", [READ_FAILS, READ_HANGS], ids=["fails", "hangs"])
 @pytest_twisted.ensureDeferred
 async def test_green_ends_if_the_records_cannot_be_read(node: Node, browser: Browser, response: str) -> None:
-    report(node, "shop", "a", OLD)
-    keys = await open_pool(browser, node)
-    page = keys.page
-    revision = revision_in(await keys.edit("9"))
-    await confirm(page, node, revision)
-    await until_remarks(page, applied(revision))
-    await page.evaluate(
-        "{ const {fetch} = window;"
-        f"window.fetch = (path, options) => path.includes('rollout') ? {response} : fetch(path, options) }}"
-    )
-    await page.evaluate(SKIP_SETTLING)
+    page, _ = await open_green(browser, node)
+    await replace_reads(page, response)
+    await skip_time(page, SETTLING_S)
     await until_remarks(page, UNREAD)
+
+
+@pytest_twisted.ensureDeferred
+async def test_green_does_not_outlast_a_sleep_of_the_machine(node: Node, browser: Browser) -> None:
+    page, _ = await open_green(browser, node)
+    await replace_reads(page, READ_HANGS)
+    await skip_time(page, 60, "Date")
+    assert await redrawn_remarks(page) == [UNREAD]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_report_that_grows_old_is_read_again_soon_and_ends_green_without_a_read(
+    node: Node, browser: Browser
+) -> None:
+    page, revision = await open_green(browser, node)
+    await page.evaluate(f"{STOP_CLOCKS}; {COUNT_PAUSES}")
+
+    async def next_pauses() -> set[int]:
+        await read_services_now(page)
+        await page.evaluate("pauses.length = 0")
+        await page.until("pauses.length >= 3")
+        return set(await page.evaluate("pauses"))
+
+    await confirm(page, node, revision)
+    await next_pauses()
+    assert await next_pauses() == {IDLE_PAUSE_MS}
+    await skip_time(page, 11)
+    assert await next_pauses() == {1000}, "after the usual pause, a healthy instance would lose its green"
+    assert await redrawn_remarks(page) == [applied(revision)]
+    await replace_reads(page, READ_HANGS)
+    await skip_time(page, 4)
+    assert await redrawn_remarks(page) == [WAITS]
+
+
+@pytest_twisted.ensureDeferred
+async def test_in_a_low_window_the_value_shrinks_before_a_remark_is_cut(node: Node, browser: Browser) -> None:
+    page, revision = await open_green(browser, node)
+    await page.resize(1280, 620)
+    publish(node, "shop", "a", record(newest_revision=revision, checked_revision=revision, applied_revision=1))
+    await until_remarks(page, NO_EFFECT)
+    remarks = "document.getElementById('key-remarks')"
+    assert await page.evaluate(f"{remarks}.scrollHeight - {remarks}.clientHeight") == 0

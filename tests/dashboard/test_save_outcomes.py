@@ -27,8 +27,7 @@ Records = list[dict[str, Any]]
 CURRENT: dict[str, Any] = dict.fromkeys(("revision", "newest_revision", "applied_revision"), SAVED_AT)
 OLD = {"checked_revision": SAVED_AT - 1}
 UNAFFECTED = {"applied_revision": 12}
-SILENT = {"expires_in_s": 29}
-OVERDUE = {"expires_in_s": 44}
+SILENT = {"expires_in_s": 45}
 STOPPED = {"state": InstanceState.STOPPED}
 STARTING = {"state": InstanceState.STARTING}
 ON_TRIAL = {"state": InstanceState.ON_TRIAL}
@@ -196,7 +195,7 @@ OUTCOMES = {
     "two of three crash": Outcome(
         THREE, {10: shop(a=CURRENT, b=STOPPED)}, ["warn: shop: 2 of 3 instances stopped reporting."], []
     ),
-    "killed": Outcome(ONE, {10: shop(a=CURRENT), 21: shop(a=CURRENT | OVERDUE)}, [DEAD]),
+    "killed": Outcome(ONE, {10: shop(a=CURRENT), 21: shop(a=CURRENT | SILENT)}, [DEAD]),
     "cut off for a while": Outcome(ONE, {31: shop(a=SILENT), 40: shop(a=CURRENT)}, [applied(1)]),
     "ended before the save": Outcome(shop(a=OLD, b=STOPPED, c=OLD | DOWN), {60: shop(a=CURRENT)}, [applied(1)]),
     "silent before the save": Outcome(
@@ -213,7 +212,7 @@ OUTCOMES = {
     "a further instance": Outcome(ONE, {10: shop(a=CURRENT, b=CURRENT)}, [applied(1)]),
     "a further instance is killed": Outcome(
         ONE,
-        {30: shop(a=CURRENT, b=CURRENT | OVERDUE)},
+        {30: shop(a=CURRENT, b=CURRENT | SILENT)},
         ["warn: shop: 1 of 1 later instances stopped reporting.", applied(1, level="none")],
     ),
     "a service that starts later": Outcome([], {10: shop(a=CURRENT)}, []),
@@ -234,9 +233,10 @@ OUTCOMES = {
 JUDGE = """Promise.all(["remarks", "overview", "roll", "verdict"].map((name) => import(`/static/services/${name}.js`)))
     .then(([{marksOf}, {servicesIn}, {Roll}, {verdictOn}]) => {
         const texts = (remarks) => remarks.map(({level, text, detail}) => `${level}: ${text} ${detail ?? ""}`.trim());
-        window.verdicts = (save, before, reads) => {
+        window.verdicts = (save, before, reads, waitS = 0) => {
             const roll = new Roll(save, servicesIn(before, save.revision));
-            return reads.map(([seconds, items]) => texts(verdictOn(save, roll.call(servicesIn(items, save.revision), seconds))));
+            return reads.map(([seconds, items]) =>
+                texts(verdictOn(save, roll.call(servicesIn(items, save.revision), seconds), seconds + waitS)));
         };
         window.marks = (items, revision) => texts(marksOf(servicesIn(items), {key: "shop/pool", revision}));
     })"""
@@ -278,12 +278,13 @@ def random_records(rng: random.Random, instances: list[tuple[str, str]]) -> Reco
     return records
 
 
-def is_evidence(listed: dict[str, Any] | None, now_s: int) -> bool:
+def is_evidence(listed: dict[str, Any] | None, now_s: int, wait_s: int) -> bool:
     if listed is None:
         return False
     fields, age_s = json.loads(listed["value"]), 60 - int(listed["expires_in"].rstrip("s"))
     has_applied = fields["applied_revision"] == SAVED_AT <= fields["checked_revision"]
-    return fields["state"] == "current" and not fields["warning"] and has_applied and age_s < 15 and now_s - age_s >= 5
+    is_in_time = age_s + wait_s < 15 and now_s - age_s >= 5
+    return fields["state"] == "current" and not fields["warning"] and has_applied and is_in_time
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -298,18 +299,20 @@ async def test_random_records_are_never_green_without_all_the_evidence(
         before = [item(*instance, expires_in_s=rng.randrange(1, 61), **OLD) for instance in roll]
         later = [instance for instance in INSTANCES if instance not in roll and rng.random() < 0.2]
         times = sorted(rng.sample([*range(20), 60, 121, 999], 4))
-        histories.append((before, [(now_s, random_records(rng, roll + later)) for now_s in times]))
+        wait_s = rng.choice([0, 0, 4, 8])  # From each read until the page draws its verdict.
+        histories.append((before, [(now_s, random_records(rng, roll + later)) for now_s in times], wait_s))
 
     page = await browser.open(nodes.url())
     await page.evaluate(JUDGE)
     results = await page.evaluate(f"{json.dumps(histories)}.map((each) => verdicts({json.dumps(SAVE)}, ...each))")
     greens = 0
-    for (before, reads), verdicts in zip(histories, results, strict=True):
+    for (before, reads, wait_s), verdicts in zip(histories, results, strict=True):
         for (now_s, records), remarks in zip(reads, verdicts, strict=True):
             if any(remark.startswith("ok") for remark in remarks):
                 greens += 1
                 by_key = {listed["key"]: listed for listed in records}
                 assert before, (reads, remarks)
-                assert all(is_evidence(by_key.get(listed["key"]), now_s) for listed in before), (before, now_s, records)
+                evidence = [is_evidence(by_key.get(listed["key"]), now_s, wait_s) for listed in before]
+                assert all(evidence), (before, now_s, wait_s, records)
                 assert all(remark.startswith("ok") for remark in remarks), remarks
     assert greens > 100, "the histories reach green"

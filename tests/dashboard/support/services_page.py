@@ -25,6 +25,12 @@ ROWS = (
 WAITING = {"state": InstanceState.WAITING, "newest_revision": 14, "lacks": ("POOL",), "lacks_count": 1}
 FAILED = WAITING | {"state": InstanceState.FAILED, "has_failed": True, "reason": "the program ended with status 1"}
 
+READ_FAILS = "Promise.reject(new TypeError())"
+READ_HANGS = "new Promise(() => {})"
+
+LONG_TTL_S = 3600
+"""With this TTL, a record counts as just written, however slow the machine is."""
+
 
 def record_key(service: str, instance: str) -> str:
     return records_prefix(lock_of(service)) + instance
@@ -42,12 +48,25 @@ def record(**fields: Any) -> bytes:
     return msgspec.json.encode(InstanceRecord(**current | fields))
 
 
-def publish(node: Node, service: str, instance: str, value: bytes, ttl_s: float = RECORD_TTL_S) -> None:
+def publish(node: Node, service: str, instance: str, value: bytes, ttl_s: float = LONG_TTL_S) -> None:
     send(node, "PUT", f"/kv/{record_key(service, instance)}?ttl={ttl_s}s", value)
 
 
 def publish_on_fakes(nodes: FakeNodes, service: str, instance: str, value: bytes) -> None:
     nodes.put(record_key(service, instance), value, ttl_ms=int(RECORD_TTL_S * 1000))
+
+
+async def skip_time(page: Page, seconds: float, clock: str = "performance") -> None:
+    """Put a clock of the page forward. While a machine sleeps, only the clock "Date" runs."""
+    await page.evaluate(f"{{ const now = {clock}.now.bind({clock}); {clock}.now = () => now() + {seconds * 1000}; }}")
+
+
+async def replace_reads(page: Page, response: str) -> None:
+    """From now on, each read of the records has this result."""
+    await page.evaluate(
+        "{ const {fetch} = window;"
+        f"window.fetch = (path, options) => path.includes('rollout') ? {response} : fetch(path, options) }}"
+    )
 
 
 @frozen
