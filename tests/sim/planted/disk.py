@@ -30,7 +30,7 @@ def log_synced_now_and_then(patcher: Patcher) -> None:
 
 @bug("A file is renamed before it was synced.")
 def whole_files_not_synced(patcher: Patcher) -> None:
-    def replace_atomically(files, path, data, insist):
+    def replace_atomically(files, path, data):
         file = files.create(path + ".tmp")
         file.write(data)
         file.close()
@@ -46,7 +46,7 @@ def segment_name_not_synced(patcher: Patcher) -> None:
 
 @bug("The folder is not synced after the file with term and vote was renamed.")
 def hard_state_name_not_synced(patcher: Patcher) -> None:
-    def replace_atomically(files, path, data, insist):
+    def replace_atomically(files, path, data):
         atomic_files.prepare(files, path, data)
         files.rename(path + ".tmp", path)
 
