@@ -5,7 +5,7 @@ from __future__ import annotations
 from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.node.driver import Driver
 from minicloud.raft.entries import EntryKind, HardState
-from minicloud.storage import folder, hard_state
+from minicloud.storage import folder, small_files
 from minicloud.storage.errors import Damaged, DiskUnavailable
 from minicloud.storage.fs import atomic_files
 from minicloud.storage.storage import Storage
@@ -30,13 +30,13 @@ def log_synced_now_and_then(patcher: Patcher) -> None:
 
 @bug("A file is renamed before it was synced.")
 def whole_files_not_synced(patcher: Patcher) -> None:
-    def replace_atomically(files, path, data):
+    def replace_atomically(files, path, data, *, insist=True):
         file = files.create(path + ".tmp")
         file.write(data)
         file.close()
         atomic_files.publish(files, path)
 
-    patcher.set(hard_state, "replace_atomically", replace_atomically)
+    patcher.set(small_files, "replace_atomically", replace_atomically)
 
 
 @bug("The folder is not synced after a new segment was renamed.")
@@ -46,11 +46,11 @@ def segment_name_not_synced(patcher: Patcher) -> None:
 
 @bug("The folder is not synced after the file with term and vote was renamed.")
 def hard_state_name_not_synced(patcher: Patcher) -> None:
-    def replace_atomically(files, path, data):
+    def replace_atomically(files, path, data, *, insist=True):
         atomic_files.prepare(files, path, data)
         files.rename(path + ".tmp", path)
 
-    patcher.set(hard_state, "replace_atomically", replace_atomically)
+    patcher.set(small_files, "replace_atomically", replace_atomically)
 
 
 @bug("A failed sync of the log is repeated, and the second one counts.")
