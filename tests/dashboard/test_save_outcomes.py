@@ -98,7 +98,6 @@ OUTCOMES = {
         {10: shop(a=UNAFFECTED)},
         [f"{NO_EFFECT} It may have had this value, another prefix may override it, or on_change may still be running."],
     ),
-    "release 0.19": Outcome(ONE, {10: shop(a={})}, [f"{NO_EFFECT} Programs with minicloud 0.19 or older report none."]),
     "a later change": Outcome(
         ONE,
         {10: shop(a=CURRENT | {"newest_revision": 60, "checked_revision": 60})},

@@ -51,6 +51,10 @@ def test_everyday_jobs_work_across_the_upgrade(older, old, tmp_path):
         cloudctl("import shop.env --prefix staging/")
         cloudctl("edit staging/HOST --yes")
         assert cloudctl("get staging/HOST") == "edited"
+        cloudctl("put outside 1")
+        cloudctl("edit outside --yes")
+        assert cloudctl("get outside") == "edited"
+        cloudctl("history-rule set shop/ --versions 20")
         cloudctl("copy staging/ test/ --yes")
         assert cloudctl("list test/").split() == ["test/HOST", "test/PORT"]
         cloudctl("delete --prefix test/")
@@ -69,5 +73,5 @@ def test_everyday_jobs_work_across_the_upgrade(older, old, tmp_path):
         assert keys[0] == keys[1] != []
         node.put("live", b"1")
         refused = run(tmp_path, CLOUDCTL, "-s", node.url, "restore", "backup.ndjson", "--yes", **of_cloudctl)
-        assert ("upgrade" in refused.stderr, node.get("live")) == (True, b"1")
+        assert ("--replace" in refused.stderr, node.get("live")) == (True, b"1")
         nodes.check_logs()

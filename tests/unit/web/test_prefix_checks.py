@@ -88,7 +88,7 @@ def test_an_undo_does_not_take_an_empty_prefix_for_all_keys(world, node, action)
         ("", {"values": {"host": "new", "port": "1"}, "if_revisions": {"port": 0}}, 400),
         ("&dry_run", {"values": {"host": "new"}}, 400),
         ("", {"values": {"port": "1"}, "if_revisions": {"port": 0}}, 200),
-        ("&dry_run", {"values": {"host": "v"}}, 200),  # The edit of 0.19 begins like this.
+        ("&dry_run", {"values": {"host": "v"}}, 400),
     ],
 )
 def test_a_merge_with_an_empty_prefix_needs_a_condition_for_each_key(world, node, flag, body, status):

@@ -8,7 +8,7 @@ from twisted.internet.defer import succeed
 from minicloud.client import Conflict, NotFound, Unauthorized
 from minicloud.node.errors import ProposalUnresolved
 from minicloud.web.route_config import WebSettings
-from tests.support.scripted_servers import Network, problem
+from tests.support.scripted_servers import Network
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.unit.cli.in_process import SERVER, Cloudctl
@@ -102,12 +102,6 @@ def test_rights_that_would_not_be_as_meant_are_refused_or_named(cluster: StandIn
 def test_the_client_refuses_an_empty_list_of_prefixes(network: Network, argument: str) -> None:
     with pytest.raises(ValueError, match=f"^{argument}: the list is empty"):
         network.result(network.client(SERVER).create_token("new", replaces="old", **{argument: iter([])}))
-
-
-def test_a_node_that_would_drop_the_ttl_replaces_no_token(network: Network, cloudctl: Cloudctl) -> None:
-    network.serve(SERVER, problem(400, "bad_body", detail="Object contains unknown field `read_write`"))
-    assert "needs a newer version" in cloudctl("token", "create", "new", "--replaces", "old").err
-    assert json.loads(network.seen[0].body)["read_write"] is False
 
 
 @pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])

@@ -7,14 +7,12 @@ import pytest
 from tests.support.scripted_servers import document
 
 SERVER = "127.0.0.1:9001"
-RULES = [{"prefix": "shop/", "versions": 100, "age": "3600s"}]
 
 
 @pytest.fixture
 def sent(network):
     """Returns the parameters of the last request that a call sends."""
-    answer = {"rules": RULES, "history_bytes": 0, "max_history_bytes": 1, "changed": True, "deleted": 0, "revision": 1}
-    answer |= {"written": 0, "changes": []}
+    answer = {"changed": True, "deleted": 0, "revision": 1, "written": 0, "changes": []}
     network.serve(SERVER, always=document(answer))
 
     def sent(call):
@@ -49,16 +47,11 @@ def test_an_empty_prefix_needs_raw_prefix(sent, network, call):
     assert sent(lambda kv: call(kv, raw_prefix=True)).items() >= {("prefix", ""), ("raw_prefix", "")}
 
 
-def test_a_merge_with_a_condition_for_each_key_sends_nothing_that_0_19_refuses(sent):
-    assert "raw_prefix" not in sent(
-        lambda kv: kv.apply("", {"a": 1}, merge=True, if_revisions={"a": 7}, raw_prefix=True)
-    )
-
-
-def test_a_rule_is_sent_with_both_limits(sent):
+def test_a_rule_has_only_the_given_limits_and_a_parameter_that_0_19_refuses(sent):
     longer = sent(lambda kv: kv.set_history_rule("shop/", age=7200))
-    more = sent(lambda kv: kv.set_history_rule("shop/", versions=200))
-    assert [(each["versions"], each["age"]) for each in (longer, more)] == [("100", "7200s"), ("200", "3600s")]
+    more = sent(lambda kv: kv.set_history_rule("shop/", versions=0))
+    assert [(each.get("versions"), each.get("age")) for each in (longer, more)] == [(None, "7200s"), ("0", None)]
+    assert longer["raw_prefix"] == "false"
 
 
 @pytest.mark.parametrize("arguments", [{"age": "6m"}, {"age": "6M"}, {"age": "30"}, {"versions": 1, "all": True}])

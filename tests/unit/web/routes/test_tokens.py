@@ -70,8 +70,7 @@ NO_LIMITS = {"read_only": False, "prefixes": [], "read_prefixes": [], "backup": 
         (MIXED, {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
         ({"read_only": True}, MIXED, MIXED),
         ({"read_prefixes": ["a/"]}, {"read_write": True}, {"prefixes": ["a/"]}),
-        ({"read_prefixes": ["a/"]}, {"prefixes": [], "read_only": False}, {"read_only": True, "prefixes": ["a/"]}),
-        (None, {"backup": True, "prefixes": []}, {"read_only": True, "backup": True}),
+        ({"read_prefixes": ["a/"]}, {"read_only": False}, {"read_only": True, "prefixes": ["a/"]}),
         ({"backup": True}, {"read_only": True}, {"read_only": True}),
         ({"read_only": True}, {"backup": True}, {"read_only": True, "backup": True}),
         ({"backup": True}, {}, {"read_only": True, "backup": True}),
@@ -398,6 +397,7 @@ def test_a_token_gets_no_rights_by_accident(world):
         {"prefixes": []},
         {"read_prefixes": []},
         {"prefixes": [], "read_only": True},
+        {"prefixes": [], "backup": True},
         {"replaces": "viewer", "prefixes": ["a/"]},
         {"replaces": "viewer", "read_write": True, "read_only": True},
     ):
