@@ -137,7 +137,7 @@ def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(no
                 await asyncio.wait(tasks)
             assert await kv.count("cancelled/") == 0
             await asyncio.sleep(0.01)
-            idle = [each for pool in kv._transport._idle.values() for each in pool]
+            idle = [each for pool in kv._session.transport._idle.values() for each in pool]
             made = [each for each in gc.get_objects() if type(each) is type(idle[0])]
             assert set(filter(is_open, made)) == set(idle)
 

@@ -102,7 +102,7 @@ def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
 
     requests = OptionalRequests(ctl)
     usage = None
-    while status := requests.result(node_status(ctl.client._router, ctl.options.timeout_s)):
+    while status := requests.result(node_status(ctl.session.router, ctl.options.timeout_s)):
         if not status.get("max_history_bytes"):
             return None
         usage = _Usage(status.get("history_bytes", 0), status["max_history_bytes"])

@@ -33,6 +33,7 @@ from minicloud.client import responses
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientError, Compacted, FailedAttempt, Unavailable
 from minicloud.client.results import Item, WatchEvent
+from minicloud.client.session import session_of
 from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal
 
@@ -140,7 +141,7 @@ class PrefixReader:
 
     def __init__(self, keys: KeyMethods, prefixes: Sequence[str]) -> None:
         self._keys = keys
-        self._transport = keys._transport
+        self._transport = session_of(keys).transport
         self.prefixes = prefixes
 
     async def read(self) -> PrefixState:
@@ -234,15 +235,7 @@ class PrefixReader:
         return await self._transport.wait(burst.noted, lambda: burst.count > count, quiet_s)
 
     def _watch(self, prefix: str, *, after: int) -> ResumingWatch:
-        return ResumingWatch(
-            self._keys._router,
-            self._transport,
-            self._keys._timeout_s,
-            {"prefix": prefix},
-            initial=False,
-            after=after,
-            is_timed=True,
-        )
+        return ResumingWatch(session_of(self._keys), {"prefix": prefix}, initial=False, after=after, is_timed=True)
 
 
 @define(eq=False)

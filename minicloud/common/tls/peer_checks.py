@@ -28,7 +28,7 @@ def verified_chain(tls: TlsObject) -> list[bytes]:
     if sys.version_info >= (3, 13):  # pragma: no cover (depends on the version of Python)
         return tls.get_verified_chain()
     # Python 3.11 and 3.12 have the same method, but only on an inner object.
-    chain = tls._sslobj.get_verified_chain() or ()  # type: ignore[union-attr]
+    chain = tls._sslobj.get_verified_chain() or ()  # type: ignore[union-attr]  # noqa: SLF001 (see above)
     return [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain]
 
 

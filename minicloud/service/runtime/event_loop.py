@@ -10,6 +10,8 @@ show it. And Twisted puts even a call without a delay into its heap of timers, w
 Python.
 """
 
+# ruff: noqa: SLF001 (The reactor has no public way to replace its polling.)
+
 from __future__ import annotations
 
 from collections.abc import Callable

@@ -53,7 +53,7 @@ def waiter_queues_anew(patcher: Patcher) -> None:
         was_queued = lock._is_queued
         is_held = await original(lock, until)
         if was_queued and not is_held:
-            await lock._withdraw(lock._ticket, lock._keys)
+            await lock._withdraw(lock._ticket, lock._session)
             await lock._replace_ticket(until)
         return is_held
 

@@ -68,7 +68,7 @@ if sys.platform != "win32":
 def test_all_calls_that_are_refused_go_on_with_the_new_token(network: Network, folder: Path) -> None:
     kv = connect(network)
     (folder / "token").write_text("new\r\n", encoding="utf-16")
-    network.result(kv._transport.together([kv.put("k", "v"), kv.put("k", "w")]))
+    network.result(kv._session.transport.together([kv.put("k", "v"), kv.put("k", "w")]))
     network.result(kv.with_timeout(5).put("k", "x"))
     assert sorted(tokens_sent(network)) == ["new", "new", "new", "old", "old"]
 

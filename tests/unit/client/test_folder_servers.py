@@ -409,7 +409,7 @@ def test_a_watch_tries_an_unproven_ca_ever_more_rarely(network: Network, folder:
 
     folder.write("ca.pem", Authority(tmp_path, "ours").file.read_text())
     kv = connect(network)
-    kv._transport.is_signed_by = refuse
+    kv._session.transport.is_signed_by = refuse
     network.serve("a:443", always=stream)
     watching = network.start(watch())
     send_heartbeats(10)

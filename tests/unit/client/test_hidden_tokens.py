@@ -94,7 +94,7 @@ def test_a_failure_with_a_token_that_was_read_again(folder, scheme, error):
     (folder / "token").write_text("old")
     with Client.from_env(transport=httpx.MockTransport(respond), timeout_s=30) as kv:
         (folder / "token").write_text(TOKEN)
-        assert kv._router.tokens.replace("old")
+        assert kv._session.router.tokens.replace("old")
         with pytest.raises((Unavailable, ZeroDivisionError)) as raised:
             kv.get("k")
     assert leaks_in(raised.value) == []

@@ -160,7 +160,7 @@ def test_a_request_that_was_left_in_its_thread_follows_no_redirect(network: Netw
     network.serve(A, redirect_late)
     network.serve(B, always=DONE)
     client = network.client(A, B, timeout_s=300)
-    monkeypatch.setattr(client._transport, "start", start_like_a_thread)
+    monkeypatch.setattr(client._session.transport, "start", start_like_a_thread)
     deleted = network.start(client.delete_prefix("a/"))
     network.advance(0.1)
     network.pings[A] = silence

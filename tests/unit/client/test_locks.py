@@ -30,7 +30,7 @@ class LockWorld(RealWorld):
     def lock(self, timeout_s: float | None = None) -> LockState:
         """Return the lock for another client."""
         client = self.client()
-        return LockState(client, client._transport, "lock", TTL_S, b"me", timeout_s)
+        return LockState(client._session, "lock", TTL_S, b"me", timeout_s)
 
     def pass_time(self, seconds: float) -> None:
         """Run the nodes and the clients."""
@@ -296,7 +296,7 @@ def test_a_lease_keeps_its_keys_until_its_block_ends(world: LockWorld) -> None:
         async with client.lease(0.5, name="web") as lease:
             await client.put("a", "1", lease=lease)
             await client.txn(then=[{"put": {"key": "b", "value": "2", "lease": lease}}])
-            await client._transport.pause(1.0)
+            await client._session.transport.pause(1.0)
             assert (await client.lease_info(lease)).keys == ("a", "b")
             assert [(each.id, each.name, each.ttl_s) async for each in client.leases()] == [(lease.id, "web", 0.5)]
 

@@ -360,7 +360,7 @@ def test_the_loop_of_one_task_does_not_make_another_read_an_older_value(network,
     async def loop():
         seen = {}
         for key in settings:
-            await network.client(A)._transport.pause(1)
+            await network.client(A)._session.transport.pause(1)
             seen[key] = settings[key]
         return seen
 

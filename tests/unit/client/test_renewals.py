@@ -50,7 +50,7 @@ def test_a_lease_that_nobody_renews_is_lost_after_its_ttl():
     network = Network()
     network.serve(SERVER, document({"id": 5, "ttl": "3s", "key_count": 0, "revision": 5}), always=silence)
     client = network.client(SERVER)
-    lease = LeaseState(client, client._transport, TTL_S)
+    lease = LeaseState(client._session, TTL_S)
     network.result(lease.acquire())
     assert not lease.is_lost
     pass_time(network, TTL_S + 0.1)
@@ -114,7 +114,7 @@ def test_a_renewal_is_not_redirected_to_a_silent_leader_twice(network):
 
 def test_a_renewal_without_threads_passes_a_hung_server(network, monkeypatch):
     held = due_for_renewal(network)
-    monkeypatch.setattr(held._transport, "try_start", lambda work: work.close())
+    monkeypatch.setattr(held.transport, "try_start", lambda work: work.close())
     network.serve(SERVER, always=silence)
     network.serve(SECOND, DONE)
     assert servers_asked_to_renew(network, held) == [SERVER, SECOND]

@@ -43,7 +43,7 @@ def test_a_refusal_that_the_first_attempt_may_have_escaped_proves_nothing(
 ) -> None:
     network.serve(A, UNKNOWN, refusal)
     with pytest.raises(OutcomeUnknown):
-        network.result(network.client(A)._router.call(write_request(method, target), 5.0))
+        network.result(network.client(A)._session.router.call(write_request(method, target), 5.0))
 
 
 def test_an_unanswered_shortcut_to_the_leader_leaves_the_outcome_unknown(network: Network) -> None:
@@ -64,5 +64,5 @@ def test_a_write_with_a_short_timeout_is_not_sent_to_two_servers_like_a_read(net
     network.serve(B, DONE)
     without_key = write_request("PUT", "/kv/k").with_idempotency_key(None)
     with pytest.raises(OutcomeUnknown):
-        network.result(network.client(A, B)._router.call(without_key, 2.0))
+        network.result(network.client(A, B)._session.router.call(without_key, 2.0))
     assert network.requests() == [f"PUT {A}/kv/k"]

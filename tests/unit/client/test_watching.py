@@ -252,7 +252,7 @@ def test_it_leaves_a_failed_server_although_other_calls_prefer_it(network: Netwo
     event = network.start(anext(events))
     network.cut(A)
     network.settle()
-    client._router.order.prefer(f"http://{A}", MEMBERS)  # As when a call that began earlier gets its response.
+    client._session.router.order.prefer(f"http://{A}", MEMBERS)  # As when a call that began earlier gets its response.
     assert network.result(event).revision == 8
 
 

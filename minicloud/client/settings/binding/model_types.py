@@ -233,7 +233,7 @@ class _Scope:
         if isinstance(origin, TypeVar):
             return self.type_arguments.get(origin, ANY)
         if type(origin).__name__ == "TypeAliasType" and origin not in self.open_aliases:
-            inside = evolve(self._inside(origin, arguments), open_aliases=(*self.open_aliases, origin))
+            inside = evolve(self.inside(origin, arguments), open_aliases=(*self.open_aliases, origin))
             return inside.describe(origin.__value__)
         if origin in (Any, object) or not isinstance(origin, type):
             return ANY
@@ -241,14 +241,14 @@ class _Scope:
             return self._model(origin, arguments)
         return evolve(self._other_class(origin, arguments), is_left_to_pydantic=self.is_in_pydantic)
 
-    def _inside(self, generic: Any, arguments: Sequence[Any]) -> _Scope:
+    def inside(self, generic: Any, arguments: Sequence[Any]) -> _Scope:
         """Return the scope for the body of a generic type, such as ``Range[int]``."""
         parameters = getattr(generic, "__parameters__", ())
         bound = dict(zip(parameters, map(self.describe, arguments), strict=False))
         scope = evolve(self, type_arguments=bound)
         for base in getattr(generic, "__orig_bases__", ()):
             if is_model(get_origin(base)):
-                bound = {**scope._inside(get_origin(base), get_args(base)).type_arguments, **bound}
+                bound = {**scope.inside(get_origin(base), get_args(base)).type_arguments, **bound}
         return evolve(self, type_arguments=bound)
 
     def _annotated(self, annotation: Any, notes: Sequence[object]) -> DeclaredType:
@@ -281,7 +281,7 @@ class _Scope:
 
     def _model(self, model: type, arguments: Sequence[Any]) -> DeclaredType:
         is_left_to_pydantic = is_pydantic(model) or (self.is_in_pydantic and is_built_by_pydantic(model))
-        inside = evolve(self, is_in_pydantic=is_left_to_pydantic, open_aliases=())._inside(model, arguments)
+        inside = evolve(self, is_in_pydantic=is_left_to_pydantic, open_aliases=()).inside(model, arguments)
         identity = (
             model,
             repr(arguments),

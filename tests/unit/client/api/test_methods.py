@@ -49,6 +49,4 @@ def test_a_mock_of_the_blocking_client_has_no_coroutines():
 def test_an_argument_overrides_the_environment(kind, monkeypatch):
     monkeypatch.setenv("MINICLOUD_SERVER", "a:1")
     clients = [kind.from_env(), kind.from_env("b:1"), kind.from_env(servers="c:1")]
-    assert [getattr(kv, "_methods", kv)._router.configured for kv in clients] == [
-        (f"http://{name}:1",) for name in "abc"
-    ]
+    assert [kv._session.router.configured for kv in clients] == [(f"http://{name}:1",) for name in "abc"]

@@ -128,7 +128,7 @@ def test_a_name_is_looked_up_again_only_when_its_address_fails():
     for _ in range(3):
         fake.took_s(kv.put("k", "v"))
     assert fake.lookups == 1
-    kv._router.addresses._hosts["http://a:80"].addresses = (DOWN,)
+    kv._session.router.addresses._hosts["http://a:80"].addresses = (DOWN,)
     assert fake.took_s(kv.put("k", "v")) < 0.2
 
 
@@ -143,7 +143,7 @@ def test_a_call_leaves_a_bad_node_behind_a_single_address(node):
 
 def test_a_renewal_leaves_frozen_nodes_behind_a_single_address():
     fake = Fake()
-    lease = LeaseState(Methods(fake, "10.1.1.1"), fake, ttl=6)
+    lease = LeaseState(Methods(fake, "10.1.1.1")._session, ttl=6)
     fake.took_s(lease.acquire())
     fake.reactor.advance(2)
     fake.idle["http://10.1.1.1:80"] = fake.behind = FROZEN

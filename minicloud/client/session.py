@@ -1,0 +1,72 @@
+"""What all parts of one client share: its methods, watches, mirrors, settings, locks and leases."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+from urllib.parse import parse_qsl
+
+from attrs import evolve, field, frozen
+
+from minicloud.client import responses
+from minicloud.client.arguments import checked_timeout
+from minicloud.client.fences import DefaultFences
+from minicloud.client.requests import ClientRequest
+from minicloud.client.routing.router import Router
+from minicloud.client.stale_reads import StaleReads
+from minicloud.client.transports.interface import NodeResponse, Transport
+
+if TYPE_CHECKING:
+    from minicloud.client.call_queue import CallQueues
+
+
+@frozen(eq=False)
+class Session:
+    router: Router
+    transport: Transport
+    timeout_s: float
+    fences: DefaultFences
+    stale_reads: StaleReads = field(factory=StaleReads)
+    queues: CallQueues | None = None  # Only an ``AsyncClient`` limits how many calls run at once.
+
+    def with_timeout(self, timeout_s: float) -> Session:
+        return evolve(self, timeout_s=checked_timeout(timeout_s))
+
+    def urgent(self) -> Session:
+        """Return a session whose calls never wait behind other calls."""
+        return evolve(self, queues=None)
+
+    async def send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
+        """Send a request, with retries. ``wait_s`` extends the timeout, as for a long poll."""
+        if self.queues is None or request.stays_open:
+            response = await self.router.call(request, self.timeout_s, extra_s=wait_s)
+        else:
+            call = partial(self.router.call, extra_s=wait_s)
+            response = await self.queues.of_running_loop().run(call, request, self.timeout_s)
+        if "stale" in request.target:  # Only a shortcut: ``check`` tests for the flag exactly.
+            self.stale_reads.check(request, response)
+        if response.status >= 400 and request.writes:
+            self._report_loss(request, response)
+        return response
+
+    def _report_loss(self, request: ClientRequest, response: NodeResponse) -> None:
+        """If a write was refused because of a lost lock or lease, tell the object that holds it."""
+        problem = responses.problem(response)
+        if problem.code == "fence_lost":
+            fence_or_lease_id = dict(parse_qsl(request.target.partition("?")[2])).get("fence")
+        elif problem.code == "lease_not_found":
+            fence_or_lease_id = problem.document.get("lease")
+        else:
+            return
+        # The registry has all locks and leases of this process. The servers identify the cluster.
+        servers = {response.server, *self.router.configured}
+        self.transport.runtime.lock_registry.report_refusal(servers, str(fence_or_lease_id), problem.detail)
+
+
+class HasSession(Protocol):
+    @property
+    def _session(self) -> Session: ...
+
+
+def session_of(owner: HasSession) -> Session:
+    return owner._session  # noqa: SLF001 (Users see and subclass the clients, so the attribute is private.)
