@@ -110,26 +110,46 @@ def test_an_unset_prefix_exports_nothing(cloudctl: Cloudctl, world: RealWorld, w
     assert b"hunter2" in cloudctl("export", "--all", "--format", "yaml").out
 
 
+@pytest.mark.medium(but_first=1)
 @pytest.mark.parametrize(
-    ("name", "options", "advice"),
+    ("name", "options", "beginning"),
     [
-        ("app.env", (), "its name suggests env. For that, give --format env."),
-        (".env.local", ("--format", "json"), "give --format env."),
-        ("APP.YML", ("--format", "env"), "give --format yaml."),
-        ("keys.jsonl", ("--format", "yaml"), "omit --format."),
-        ("keys.ndjson.gz", (), "export does not write that."),
-        ("app.yml", ("--format", "yaml"), None),
-        (".env", ("--format", "env"), None),
-        ("json", (), None),
+        ("app.env", (), "host=db1"),
+        (".env.local", ("--as-variables",), "HOST=db1"),
+        ("APP.YML", (), "---\nhost: db1"),
+        ("app.yaml.new", (), "---\nhost: db1"),
+        (".env.jsonl", (), '{"key":"app/host"'),
+        ("json", (), '{"key":"app/host"'),
+        ("app.yaml", ("--format", "env"), "host=db1"),
+        ("app.json", ("--format", "json"), '{\n  "host": "db1"'),
+        ("app.json", ("--format", "ndjson"), '{"key":"app/host"'),
     ],
 )
-def test_a_name_that_suggests_another_format_gets_a_remark(
-    network: Network, cloudctl: Cloudctl, tmp_path: Path, name: str, options: tuple[str, ...], advice: str | None
+def test_a_file_gets_the_format_of_the_option_or_else_of_its_name(
+    cloudctl: Cloudctl, world: RealWorld, tmp_path: Path, name: str, options: tuple[str, ...], beginning: str
 ) -> None:
-    network.serve(SERVER, *([] if options else [COUNT]), raw(200, LINES))
-    done = cloudctl("export", "--all", "--to", str(tmp_path / name), *options)
-    assert done.status == 0
-    assert done.err.endswith(f"{advice or '2 keys saved'}\n")
+    world.put("app/host", b"db1")
+    done = cloudctl("export", "app/", "--to", str(tmp_path / name), *options)
+    assert (done.status, done.err) == (0, "1 key saved\n")
+    assert (tmp_path / name).read_text().startswith(beginning)
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        ("app.json", ["--format json", "--format ndjson"]),
+        ("app.toml", ["cannot write .toml"]),
+        ("keys.ndjson.gz", ["cannot write .gz"]),
+        ("everything.env", ["--all"]),
+    ],
+)
+def test_a_file_stays_if_its_name_does_not_settle_what_to_write(
+    cloudctl: Cloudctl, tmp_path: Path, name: str, advice: list[str]
+) -> None:
+    (tmp_path / name).write_text("old")
+    refused = cloudctl("export", "--to", str(tmp_path / name))
+    assert (refused.status, (tmp_path / name).read_text()) == (2, "old")
+    assert all(part in refused.err for part in advice)
 
 
 def test_an_export_to_a_file_appears_only_when_it_is_complete(
