@@ -253,13 +253,16 @@ def test_an_empty_pipe_is_not_called_a_damaged_backup(
     assert network.seen == []
 
 
-def test_a_restore_in_a_script_needs_the_option_yes(
+def test_a_restore_in_a_script_needs_the_option_yes_only_to_replace_keys(
     network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
-    done = cloudctl("restore", str(file))
+    done = cloudctl("restore", str(file), "--replace")
     assert (done.status, network.seen) == (2, [])
     assert "--yes" in done.err
+    network.serve(SERVER, RESTORED)
+    assert cloudctl("restore", str(file)).status == 0
+    assert "replace=false" in network.seen[0].target
 
 
 def test_progress_is_shown_on_a_terminal(
@@ -300,7 +303,7 @@ def test_a_restore_asks_even_if_the_keys_cannot_be_counted(
 ) -> None:
     network.serve(SERVER, problem(403, "forbidden"), problem(403, "forbidden"), RESTORED)
     answer(monkeypatch, "y")
-    done = cloudctl("restore", str(file))
+    done = cloudctl("restore", str(file), "--replace")
     assert done.status == 0
     assert "It is not known how many keys" in done.err
 
@@ -356,8 +359,7 @@ def test_an_encrypted_backup_is_verified_and_restored(
     network.serve(SERVER, RESTORED)
     arguments = ("--identity", "right.key", "--", str(encrypted_file))
     assert b"2 keys" in cloudctl("restore", "--verify", *arguments).out
-    assert cloudctl("restore", *arguments).status == 2
-    assert cloudctl("restore", "--yes", *arguments).status == 0
+    assert cloudctl("restore", *arguments).status == 0
     assert [seen.body for seen in network.seen] == [BACKUP]
 
 

@@ -39,28 +39,26 @@ def saved(name: str, **fields: object) -> dict:
 
 
 @pytest.mark.medium
-def test_a_backup_is_whole_unless_the_token_or_the_user_says_otherwise(
-    world: RealWorld, cloudctl: Cloudctl, tmp_path: Path
-) -> None:
+def test_a_backup_is_whole_unless_the_user_says_otherwise(world: RealWorld, cloudctl: Cloudctl, tmp_path: Path) -> None:
     file = tmp_path / "backup.ndjson"
 
-    def back_up(*words: str) -> tuple[bool, bool]:
-        done = cloudctl("backup", str(file), *words)
-        assert done.status == 0
-        return b'"tokens"' in file.read_bytes(), "has only the keys" in done.err
+    def is_whole(*words: str) -> bool:
+        assert cloudctl("backup", str(file), *words).status == 0
+        return b'"tokens"' in file.read_bytes()
 
     reader = ("--token-file", token_file(cloudctl, tmp_path, "reader", "--read-only"))
     nightly = ("--token-file", token_file(cloudctl, tmp_path, "nightly", "--backup"))
-    refused = cloudctl("backup", str(file), "--all", *reader)
-    assert (refused.status, "created with --backup" in refused.err, file.exists()) == (1, True, False)
-    assert back_up() == back_up(*nightly) == (True, False)
-    assert back_up("--keys-only") == back_up("--keys-only", *reader) == (False, False)
-    assert back_up(*reader) == (False, True)
+    assert is_whole() and is_whole(*nightly) and is_whole("--all")
+    whole = file.read_bytes()
+    refused = cloudctl("backup", str(file), *reader)
+    assert (refused.status, file.read_bytes()) == (1, whole)
+    assert "created with --backup" in refused.err and "add --keys-only" in refused.err
+    assert not is_whole("--keys-only") and not is_whole("--keys-only", *reader)
 
 
 @pytest.mark.medium
-def test_the_client_saves_and_restores_all_that_it_may(
-    world: RealWorld, network: Network, tmp_path: Path, caplog: pytest.LogCaptureFixture
+def test_the_client_saves_and_restores_all_unless_it_is_told_otherwise(
+    world: RealWorld, network: Network, tmp_path: Path
 ) -> None:
     async def download(client, **options: bool) -> bytes:
         return b"".join([piece async for piece in client.backup(**options)])
@@ -74,10 +72,9 @@ def test_the_client_saves_and_restores_all_that_it_may(
     assert network.result(admin.restore(BytesIO(backup))).tokens == {"shop": "restored"}
 
     reader = network.client(SERVER, token=network.result(admin.create_token("reader", read_only=True)).secret)
-    assert (is_whole(admin), is_whole(admin, keys_only=True), caplog.text) == (True, False, "")
-    assert (is_whole(reader), "has only the keys" in caplog.text) == (False, True)
-    with pytest.raises(Unauthorized):
-        is_whole(reader, all=True)
+    assert is_whole(admin) and not is_whole(admin, keys_only=True) and not is_whole(reader, keys_only=True)
+    with pytest.raises(Unauthorized, match="keys_only=True"):
+        is_whole(reader)
 
 
 @pytest.mark.medium

@@ -141,7 +141,7 @@ def test_without_auth_token_there_is_nothing_to_guard(scripted):
 
 def test_a_backup_has_no_tokens_and_a_restore_keeps_them(world):
     app = new_token(world, "findme")
-    assert b"findme" not in world.begin("GET", "/raft/backup", app).body
+    assert b"findme" not in world.begin("GET", "/raft/backup?all=false", app).body
     assert world.ask("POST", "/raft/restore?replace", BEARER | NDJSON, EMPTY).code == 200
     world.put("a", headers=app)
 
