@@ -36,7 +36,8 @@ _KEY_PARAMETERS = {
 """The routes that take a key or a prefix in their query, and the parameters for it."""
 
 _SHOWN_PARAMETERS = frozenset(
-    ("at", "contains", "count", "dry_run", "in_values", "index", "initial", "keys", "keys_only", "recurse", "wait")
+    {"at", "contains", "contains_in_header", "count", "dry_run", "in_values"}
+    | {"index", "initial", "keys", "keys_only", "recurse", "wait"}
 )
 """These change what a request costs, so their names are shown. Their values never are."""
 

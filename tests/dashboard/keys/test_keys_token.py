@@ -246,13 +246,14 @@ async def test_a_rejected_search_does_not_move_the_focus_to_the_token(
     keys, requests = await open_with_expired_token(browser, read_protected)
     await keys.page.evaluate("document.getElementById('search').focus()")
     await keys.page.type("u")
-    await keys.page.until("requests.sent.some((one) => one.includes('contains=u&'))")
+    await keys.page.until("requests.sent.some((one) => one.includes('contains_in_header'))")
     await requests.until_finished()
     await keys.page.type("sers/")
     fields = "['search', 'token'].map((id) => document.getElementById(id).value)"
     assert await keys.page.evaluate(fields) == ["users/", ""]
     assert "Enter another one under Token" in await keys.page.text("tree-message")
-    await keys.page.until("requests.sent.some((one) => one.includes('contains=users'))")
+    await keys.page.until("requests.searched.includes('users%2F')")
+    assert await requests.sent("users") == [], "proxies would log the text"
     await requests.until_finished()
     await keys.begin_new("k", "An edit keeps the page from loading again.")
     await enter_token(keys)

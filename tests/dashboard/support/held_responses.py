@@ -19,6 +19,7 @@ LISTING = "path.startsWith('/kv?') && path.includes('keys_only')"
 INTERCEPT = """(() => {
     const real = window.fetch;
     const requests = window.requests = {holds: () => false, replacement: () => null, held: [], sent: [], finished: 0};
+    requests.searched = [];
     const afterNextFrame = (act) => setTimeout(() => requestAnimationFrame(() => setTimeout(act)));
     window.fetch = async (address, options) => {
         if (String(address) === "watch") return real(address, options); // This response has no end.
@@ -26,6 +27,7 @@ INTERCEPT = """(() => {
         const path = new URL(address, document.baseURI).href.slice(location.origin.length);
         const method = options?.method ?? "GET";
         requests.sent.push(`${method} ${path}`);
+        requests.searched.push(options?.headers?.["Minicloud-Contains"]);
         try {
             const response = await real(address, options);
             const body = await response.arrayBuffer();

@@ -42,3 +42,18 @@ def test_a_page_searches_a_bounded_number_of_bytes_and_no_key_is_missed(world, m
     assert [page["searched"] for page in pages(world, "contains=hit&keys_only")] == [2, 2, 2, 2, 1]
     for limit in (1, 100):
         assert found(world, f"contains=hit&limit={limit}") == ["0", "1", "4", "7", "8"]
+
+
+def test_the_text_may_come_in_a_header(world):
+    world.apply(Put("one", "a+b ä%".encode()), Put("other", b"a b"))
+    page = world.ask("GET", "/kv?contains_in_header&in_values", {"Minicloud-Contains": "a+b%20%C3%A4%25"}).json
+    assert ([item["key"] for item in page["items"]], page["searched"]) == (["one"], 2)
+
+
+@pytest.mark.parametrize(
+    ("query", "text"),
+    [("", None), ("", ""), ("", "%"), ("", "%FF"), ("", "a%0Ab"), ("&contains=b", "a"), ("&count", "a")],
+)
+def test_a_missing_or_bad_header_does_not_list_all_keys(world, query, text):
+    headers = {} if text is None else {"Minicloud-Contains": text}
+    assert world.ask("GET", f"/kv?contains_in_header{query}", headers).problem == "bad_parameter"
