@@ -49,6 +49,20 @@ def test_commands_are_read_from_a_file(node: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no ulimit")
+def test_a_long_file_does_not_run_out_of_open_files(node: str) -> None:
+    done = subprocess.run(
+        ["sh", "-c", 'ulimit -n 24 && exec "$@"', "sh", *PYTHON_M_CLOUDCTL, "-s", node, "shell"],
+        env=environment(),
+        input=b"get k\n" * 60,
+        capture_output=True,
+        timeout=START_LIMIT_S,
+        check=False,
+    )
+    assert (done.returncode, done.stdout, done.stderr) == (0, b"value" * 60, b"")
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("line", "status", "message"),
     [
