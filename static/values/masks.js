@@ -26,7 +26,7 @@ export function followSwitch(node, draw) {
 
 /** Whether this value, or a part of it, must be hidden now. */
 export function isMasked(key, text) {
-  return !$("show-secrets").checked && (isSecretKey(key) || secretsIn(key, text).length > 0);
+  return !$("show-secrets").checked && (text.trim() === "" ? isSecretKey(key) : secretsIn(key, text).length > 0);
 }
 
 /**

@@ -16,6 +16,7 @@ import click
 
 from minicloud.cli.console.lost_quotes import has_lost_quotes
 from minicloud.cli.display import output
+from minicloud.cli.display.masks import has_mask
 from minicloud.cli.display.suggestions import suggested_command
 from minicloud.cli.formats.files import read_limited
 
@@ -77,30 +78,41 @@ def read(argument: str, *, raw: bool) -> tuple[bytes, str]:
         raise click.UsageError(f"{error.message}. {hint}") from None
     if raw:
         return data, ""
-    return _from_pipe(data) if file == "-" and not _is_stdin_a_file() else _from_file(data)
+    is_pipe = file == "-" and not _is_stdin_a_file()
+    # In ``get A | put B -``, and after ``get A > FILE``, this means that ``get`` has failed.
+    if data in (b"", b"\n", b"\r\n"):
+        source = "stdin" if file == "-" else "The file"
+        raise click.UsageError(f"{source} has no value; perhaps the command that writes it has failed. {_USE_RAW}")
+    return (_from_pipe(data), "") if is_pipe else _from_file(data)
+
+
+def check_no_mask(key: str, data: bytes) -> None:
+    """Raise click.UsageError if the value was copied from a listing that has masked its secret."""
+    if has_mask(key, data):
+        raise click.UsageError(
+            f"The value has a mask in place of a secret. To list the real values, add --show-secrets. {_USE_RAW}"
+        )
 
 
 def _is_stdin_a_file() -> bool:
-    """Return whether stdin comes from ``< file``, and not from a pipe, a terminal or a device."""
+    """Return whether stdin comes from ``< file``.
+
+    zsh, and bash before 5.1, pass a here-string in a deleted file. That counts as a pipe.
+    """
     try:
-        return stat.S_ISREG(os.fstat(sys.stdin.fileno()).st_mode)
+        status = os.fstat(sys.stdin.fileno())
     except OSError:
         return False
+    return stat.S_ISREG(status.st_mode) and status.st_nlink > 0
 
 
-def _from_pipe(data: bytes) -> tuple[bytes, str]:
+def _from_pipe(data: bytes) -> bytes:
     if data.startswith((codecs.BOM_UTF8, *_UTF16_MARKS)):
         raise click.UsageError(
             "The value begins with a byte order mark, which PowerShell can add to a pipe. "
             f"Give --prompt or '@FILE' instead. {_USE_RAW}"
         )
-    line = _single_line(data)
-    # In ``get A | put B -``, the pipe is also empty if ``get`` has failed.
-    if b"" in (data, line):
-        raise click.UsageError(f"stdin has no value; perhaps the command before the pipe has failed. {_USE_RAW}")
-    if line is None:
-        return data, ""
-    return line, "Note: the value was stored without its line end. --raw keeps it."
+    return _single_line(data) or data
 
 
 def _from_file(data: bytes) -> tuple[bytes, str]:

@@ -222,7 +222,7 @@ def test_an_apply_is_not_taken_for_a_move(cloudctl, world, settings, monkeypatch
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     "afterwards",
-    ["put staging/host edited", "put shop/host again", "put shop/host again --ttl 1h", "forget shop/host"],
+    ["put staging/host edited", "put shop/host again", "put shop/host again --ttl 1h --yes", "forget shop/host"],
 )
 def test_a_move_is_recognized_although_another_of_its_keys_has_changed(cloudctl, settings, afterwards):
     cloudctl("move", "shop/", "staging/", "--overwrite", "--yes")

@@ -5,7 +5,7 @@ import pytest
 from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
 from tests.support.scripted_servers import PUT_DONE, document, late, problem, raw, silence
 from tests.unit.cli.in_process import SERVER
-from tests.unit.cli.pages import item, page
+from tests.unit.cli.pages import page
 
 OTHER = "127.0.0.1:9002"
 STEPS_S = 0.1
@@ -49,20 +49,20 @@ def test_the_dry_run_for_an_undo_command_does_not_hold_a_move_up(by_hand, networ
 
 
 def test_the_check_before_a_put_counts_within_the_timeout(by_hand, network):
-    network.serve(SERVER, always=silence)
+    network.serve(SERVER, late(network, 1.5, page()), always=silence)
+    network.pings[SERVER] = raw(204)
     assert by_hand(*PUT).status == 6
     assert network.clock.seconds() == pytest.approx(3, abs=STEPS_S)
 
 
-def test_a_put_succeeds_although_its_check_gets_no_response(by_hand, network):
-    responses = {b"GET": silence, b"PUT": late(network, 1.5, document(PUT_DONE))}
+def test_a_put_does_not_skip_a_check_that_gets_no_response(by_hand, network):
+    responses = {b"GET": silence, b"PUT": document(PUT_DONE)}
     network.serve(SERVER, always=lambda request: responses[request.method](request))
-    assert by_hand(*PUT).status == 0
+    assert by_hand(*PUT).status == 5
+    assert not any(request.startswith("PUT") for request in network.requests())
 
 
-def test_a_frozen_first_server_costs_neither_the_put_nor_its_warning(by_hand, network):
+def test_a_frozen_first_server_does_not_cost_the_put(by_hand, network):
     network.serve(SERVER, always=silence)
-    network.serve(OTHER, page(item("k")), document(PUT_DONE | {"created": False}))
-    done = by_hand(*PUT, "--server", f"{SERVER},{OTHER}")
-    assert done.status == 0
-    assert "k was permanent" in done.err
+    network.serve(OTHER, page(), document(PUT_DONE))
+    assert by_hand(*PUT, "--server", f"{SERVER},{OTHER}").status == 0

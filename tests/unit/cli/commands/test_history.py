@@ -126,7 +126,7 @@ def test_a_diff_has_one_entry_for_each_revision(cloudctl, world, tmp_path):
     (tmp_path / "file").write_text("a: 2\nb: x\n")
     cloudctl("apply", str(tmp_path / "file"), "--prefix", "app/", "--yes", "-m", "why")
     cloudctl("put", "app/a", "2")
-    cloudctl("put", "app/a", "3", "--ttl", "1h")
+    cloudctl("put", "app/a", "3", "--ttl", "1h", "--yes")
     cloudctl("delete", "app/b")
     entries = [entry.splitlines() for entry in cloudctl("history", "--diff").out.decode().split("\n\n")]
     assert re.fullmatch(r"revision \d+  \S+Z  by \(anonymous\)", entries[0][0])

@@ -1,6 +1,7 @@
 """What ``put`` stores of a pipe, of a file and of its arguments."""
 
 import codecs
+import sys
 
 import pytest
 
@@ -33,7 +34,7 @@ def stored(network):
 )
 def test_only_one_line_of_text_from_a_pipe_loses_its_line_end(cloudctl, stored, monkeypatch, piped, value):
     pipe_in(monkeypatch, piped)
-    assert ("without its line end" in cloudctl("put", "k", "-").err) == (piped != value)
+    assert cloudctl("put", "k", "-").err == ""
     pipe_in(monkeypatch, piped)
     assert cloudctl("put", "k", "-", "--raw").err == ""
     assert stored() == [value, piped]
@@ -48,16 +49,33 @@ def test_an_empty_pipe_and_a_byte_order_mark_need_raw(cloudctl, stored, monkeypa
     assert (cloudctl("put", "k", "-", "--raw").status, stored()) == (0, [piped])
 
 
-@pytest.mark.parametrize("content", [b"hunter2\n", b"", WITH_MARK, UTF16])
+@pytest.mark.parametrize("content", [b"hunter2\n", b"", b"\n", WITH_MARK, UTF16])
 @pytest.mark.parametrize("is_redirected", [False, True])
-def test_a_file_stays_exact_but_utf_16_needs_raw(cloudctl, stored, monkeypatch, tmp_path, content, is_redirected):
+def test_a_file_stays_exact_unless_it_needs_raw(cloudctl, stored, monkeypatch, tmp_path, content, is_redirected):
     file = tmp_path / "value"
     file.write_bytes(content)
     for options in ((), ("--raw",)):
         with file.open() as stdin:
             monkeypatch.setattr("sys.stdin", stdin)
             cloudctl("put", "k", "-" if is_redirected else f"@{file}", *options)
-    assert stored() == [content] * (1 if content == UTF16 else 2)
+    assert stored() == [content] * (1 if content in (b"", b"\n", UTF16) else 2)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="an open file cannot be deleted")
+def test_a_here_string_in_a_deleted_file_is_a_pipe(cloudctl, stored, monkeypatch, tmp_path):
+    file = tmp_path / "here-string"
+    file.write_bytes(b"hunter2\n")
+    with file.open() as stdin:
+        file.unlink()
+        monkeypatch.setattr("sys.stdin", stdin)
+        assert (cloudctl("put", "k", "-").err, stored()) == ("", [b"hunter2"])
+
+
+@pytest.mark.parametrize("value", ["****", "****(changed)", "****\n", "postgres://shop:****@db1/shop"])
+def test_a_mask_needs_raw(cloudctl, stored, value):
+    refused = cloudctl("put", "k", value)
+    assert (refused.status, stored()) == (2, []) and "--raw" in refused.err
+    assert (cloudctl("put", "k", value, "--raw").status, stored()) == (0, [value.encode()])
 
 
 @pytest.mark.parametrize(
@@ -78,7 +96,8 @@ def test_two_assignments_are_refused_without_repeating_them(cloudctl, stored):
 
 
 @pytest.mark.parametrize(
-    ("key", "value"), [("options", "retries=3"), ("year=2026", "done"), ("YQ==", "a=b"), ("k", "")]
+    ("key", "value"),
+    [("options", "retries=3"), ("year=2026", "done"), ("YQ==", "a=b"), ("k", ""), ("k", "**** x"), ("pass", "a****")],
 )
 def test_other_arguments_are_stored(by_hand, stored, key, value):
     assert (by_hand("put", key, value).err, stored()) == ("", [value.encode()])

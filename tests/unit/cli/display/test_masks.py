@@ -48,8 +48,7 @@ def test_a_terminal_and_a_pipe_mask_unless_asked_not_to(cloudctl, first, termina
         piped, hidden, shown = (cloudctl(*words, *option) for option in ([], ["--hide-secrets"], ["--show-secrets"]))
         assert (watched.err.count(REMARK), piped.err.count("--show-secrets")) == (1, 1)
         assert "--show-secrets" not in hidden.err + shown.err
-        assert piped.out == hidden.out
-        for text in (on_terminal.getvalue(), piped.out.decode()):
+        for text in (on_terminal.getvalue(), hidden.out.decode()):
             assert "hunter2" not in text and "shop/db/password" in text
             assert ("****" in text, "db2" in text, '"masked": true' in text) == (
                 (False, False, True) if "json" in output else (True, True, False)
@@ -58,17 +57,27 @@ def test_a_terminal_and_a_pipe_mask_unless_asked_not_to(cloudctl, first, termina
 
         gives_values = command.startswith(("list", "find")) or (command.startswith("history") and "json" in output)
         assert watched.status == hidden.status == shown.status == (4 if "--check" in command else 0)
-        assert piped.status == (1 if gives_values else shown.status)
+        assert (piped.status, piped.out) == ((1, b"") if gives_values else (shown.status, hidden.out))
 
 
-def test_a_listing_fails_only_for_a_mask_that_it_has_printed(cloudctl, network, monkeypatch):
+def test_a_pipe_gets_no_line_if_a_later_page_has_a_secret(cloudctl, network, monkeypatch):
     world = simulated_cluster(network, monkeypatch)
-    for key in ("a", "b", "c", "password"):
+    for key in ("a", "b", "c", "password", "token"):
         world.put(key, b"v")
     monkeypatch.setattr("minicloud.cli.commands.keys.MAX_PAGE_ITEMS", 2)
-    assert cloudctl("list", "--values", "--limit", "3").status == 0
+    monkeypatch.setattr("minicloud.cli.display.output.MAX_HELD_BYTES", 5)
+    assert cloudctl("list", "--values", "--limit", "3").out == b"a\tv\nb\tv\nc\tv\n"
     assert cloudctl("list").status == 0
-    assert cloudctl("list", "--values").status == 1
+    refused = cloudctl("list", "--values")
+    assert (refused.status, refused.out) == (1, b"")
+    assert refused.err.startswith("Has a secret: password\nHas a secret: token\nError: ")
+
+
+def test_an_amount_of_time_is_masked_if_it_is_compared_with_a_password(cloudctl, first):
+    cloudctl("put", "token_days", "30")
+    cloudctl("put", "pin", "7382")
+    compared = cloudctl("diff", "token_days", "pin").out
+    assert b"****" in compared and b"7382" not in compared
 
 
 def test_the_program_of_a_watch_cannot_get_masks(cloudctl):
