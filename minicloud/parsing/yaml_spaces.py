@@ -10,7 +10,7 @@ import re
 
 import yaml
 
-from minicloud.parsing.text import NO_BREAK_SPACE, UNUSUAL_SPACE, BadInput, unusual_space_error
+from minicloud.parsing.text import NO_BREAK_SPACE, UNUSUAL_SPACE, BadInput, reject_stray_space, unusual_space_error
 
 _IN_NAME = re.compile(rf"(?:\A-?|:){UNUSUAL_SPACE}|{UNUSUAL_SPACE}\Z")
 
@@ -36,7 +36,7 @@ def check_name(node: yaml.Node) -> None:
 
 
 def check_value(text: str, node: yaml.Node) -> None:
-    """Raise BadInput if indentation, or a whole setting, has become a part of a value."""
+    """Raise BadInput if indentation, a comment or a whole setting has become a part of a value."""
     if not _is_suspect(node):
         return
     start = node.start_mark
@@ -52,6 +52,7 @@ def check_value(text: str, node: yaml.Node) -> None:
         line = start.line + (2 if is_below_mark else 1)
         reason = unusual_space_error(found[0][-1], line).reason
         raise BadInput(f"{reason}. If it belongs to a value, put the value in quotes", line)
+    reject_stray_space(node.value, start.line + 1)
 
 
 def _is_suspect(node: yaml.Node) -> bool:

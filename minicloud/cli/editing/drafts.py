@@ -24,8 +24,6 @@ class Changes:
     values: Mapping[str, bytes] = field(factory=dict)
     """The changed and the added keys."""
     deleted: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
-    """Warnings about the way in which the changed values are written in the text."""
 
     def __bool__(self) -> bool:
         return bool(self.values or self.deleted)

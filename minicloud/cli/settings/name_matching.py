@@ -65,17 +65,34 @@ class TargetFolder:
                 names_by_key[key] = names_by_key.pop(own_key)
         return names_by_key
 
-    def check_new_keys(self, added: Collection[str]) -> None:
+    def check_new_keys(self, added: Collection[str], *, suggests_merge: bool = False) -> None:
         """Raise click.ClickException if a new key gives the same variable as an existing key."""
         for variable, new_keys in keys_by_variable(self._prefix, added).items():
             for key in self._existing.get(variable, ()):
                 # A colleague may just have added the same key. The node reports that conflict.
                 if key not in new_keys:
+                    can_merge = suggests_merge and new_keys[0] == self._prefix + variable
+                    merge = "use 'cloudctl apply --merge', or " if can_merge else ""
                     raise click.ClickException(
                         f"{new_keys[0]!r} would be added beside {key!r}. Both give the variable {variable}, "
-                        f"so 'cloudctl run' would fail. To change that key, call it {key.removeprefix(self._prefix)!r} "
-                        "in the file. To have both keys, use 'cloudctl put'. Nothing was written."
+                        f"so 'cloudctl run' would fail. To change that key, {merge}call it "
+                        f"{key.removeprefix(self._prefix)!r} in the file. To have both keys, use 'cloudctl put'. "
+                        "Nothing was written."
                     )
+
+    def check_import(self, *, are_variables: bool) -> None:
+        """Raise click.ClickException if the file's names would give a variable a second key.
+
+        Only in an env file are the new names also compared with each other.
+        """
+        added = [key for name in dict.fromkeys(self._names) if (key := self._prefix + name) not in self._similar]
+        self.check_new_keys(added, suggests_merge=are_variables)
+        for variable, keys in keys_by_variable(self._prefix, added).items():
+            if are_variables and len(keys) > 1:
+                raise click.ClickException(
+                    f"{named_keys(keys)} all give the variable {variable}, so 'cloudctl run' would fail. "
+                    "Keep one of them in the file. To have more, use 'cloudctl put'. Nothing was written."
+                )
 
     def list_warnings(self, added: Collection[str], values: Mapping[str, bytes]) -> list[str]:
         """Return a warning for each existing list that has a new key's variable among its items.
@@ -95,10 +112,6 @@ class TargetFolder:
                         "and 'cloudctl run --expand-lists' would fail. To change an item, write the whole list."
                     )
         return list(warnings.values())
-
-    def shared_variables(self) -> dict[str, list[str]]:
-        """Return those of the file's variables that several existing keys give, with these keys."""
-        return {variable: keys for variable, keys in self._existing.items() if len(keys) > 1}
 
     def _key_for(self, name: str) -> str:
         exact = self._prefix + name

@@ -80,36 +80,23 @@ def test_a_backup_with_tokens_gives_only_its_keys(cloudctl, network, monkeypatch
     assert b"shop" not in cloudctl("token", "list").out
 
 
+@pytest.mark.parametrize("command", [("apply", "--yes"), ("import",)])
 @pytest.mark.parametrize(
-    ("existing", "is_refused"),
+    ("name", "text", "form", "values"),
     [
-        (["old"], True),
-        (["same", "changed", "old", "older", "session?ttl=1h"], True),
-        (["same", "changed", "old"], False),
-        (["session?ttl=1h"], False),
+        ("shop.properties", "size 3\n", "properties", {"size": "3"}),
+        ("shop.txt", r"db.url=jdbc\:h2", "properties", {"db.url": "jdbc:h2"}),
+        ("shop.env", r"DIR='a\\b'", "dotenv", {"DIR": r"a\b"}),
+        ("shop.env", "SECRET_KEY=k$x7", "dotenv", {"SECRET_KEY": "k$x7"}),
     ],
-    ids=["all", "half", "a third", "no permanent key"],
 )
-def test_a_file_that_may_be_no_settings_cannot_delete_half_of_a_prefix(cloudctl, world, tmp_path, existing, is_refused):
-    for name in existing:
-        world.put(f"shop/{name}", b"1")
-    file = tmp_path / "shop.properties"
-    file.write_text("same 1\nchanged 2\nnew 3\n")
-    command = ("apply", str(file), "--prefix", "shop/", "--yes")
-    before = stored(cloudctl, "shop/")
-    done = cloudctl(*command)
-    assert "Warning: No line has the form NAME=value" in done.err
-    if is_refused:
-        assert (done.status, stored(cloudctl, "shop/")) == (1, before)
-        assert "add --format properties" in done.err
-        done = cloudctl(*command, "--format", "properties")
-    assert (done.status, stored(cloudctl, "shop/")["new"]) == (0, "3")
-
-
-def test_piped_properties_get_a_warning_and_keep_their_values(cloudctl, world, monkeypatch):
-    pipe_in(monkeypatch, rb"db.url=jdbc\:h2")
-    assert "--format properties" in cloudctl("apply", "-", "--prefix", "shop/", "--yes").err
-    assert stored(cloudctl, "shop/") == {"db.url": r"jdbc\:h2"}
+def test_a_doubtful_file_needs_its_format(cloudctl, world, tmp_path, command, name, text, form, values):
+    (tmp_path / name).write_text(text)
+    words = (*command, str(tmp_path / name), "--prefix", "shop/")
+    refused = cloudctl(*words)
+    assert (refused.status, stored(cloudctl, "shop/")) == (1, {})
+    assert f"--format {form}" in refused.err
+    assert (cloudctl(*words, "--format", form).status, stored(cloudctl, "shop/")) == (0, values)
 
 
 def merge(cloudctl, monkeypatch, text, *options):
@@ -260,8 +247,3 @@ def test_a_merge_warns_of_a_new_key_that_is_an_item_of_a_list(cloudctl, world, m
     assert "'shop/S3__Rules__0__Path' changes no item of the list 'shop/S3/Rules'" in rules
     assert world.value("shop/HOSTS_0") == b"b"
     assert "Warning" not in merge(cloudctl, monkeypatch, "HOSTS_0=c").err
-
-
-def test_apply_warns_only_of_the_values_that_it_takes(cloudctl, world, monkeypatch):
-    messages = merge(cloudctl, monkeypatch, "a/x: 1\xa0\nb/x: 1\xa0", "--only", "a/").err
-    assert "Warning: The value of 'a/x' has a no-break space" in messages

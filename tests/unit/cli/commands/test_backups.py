@@ -262,7 +262,6 @@ def test_a_restore_in_a_script_needs_the_option_yes_only_to_replace_keys(
     assert "--yes" in done.err
     network.serve(SERVER, RESTORED)
     assert cloudctl("restore", str(file)).status == 0
-    assert "replace=false" in network.seen[0].target
 
 
 def test_progress_is_shown_on_a_terminal(

@@ -452,6 +452,7 @@ def test_a_note_that_cannot_be_quoted_is_left_out_of_the_command_that_continues(
     assert shop.value("shop/db/host") == b"db-new"
 
 
-def test_a_pasted_no_break_space_gets_a_warning(cloudctl, shop, editor):
+def test_a_pasted_no_break_space_is_refused(cloudctl, shop, editor):
     editor([("db-old", "db-new\xa0")])
-    assert "Warning: The value of 'db/host' has a no-break space" in cloudctl("edit", "shop/", "--yes").err
+    assert "found a no-break space" in cloudctl("edit", "shop/", "--yes").err
+    assert shop.value("shop/db/host") == b"db-old"

@@ -52,3 +52,40 @@ def test_a_token_with_several_prefixes_can_compare_its_keys(cloudctl, load, netw
     assert load([("a/2", "new"), ("b/2", "new")]).status == 1
     assert world.value("a/2") is None
     assert load([("a/1", "v"), ("a/2", "new"), ("c/1", "v")]).status == 0
+
+
+def test_only_the_keys_of_the_file_are_read(load, world, monkeypatch):
+    monkeypatch.setattr("minicloud.cli.checks.overwrites.KEYS_PER_REQUEST", 2)
+    monkeypatch.setattr("minicloud.client.TwistedClient.page", None)
+    world.fill([f"k/{number:02}" for number in range(30)])
+    assert "for 'k/29'. " in load([("k/00", "v"), ("k/15", "v"), ("k/29", "other")]).err
+
+
+def test_values_that_exceed_one_response_are_compared(load, world, monkeypatch):
+    monkeypatch.setattr("minicloud.kv.operations.MAX_RESULT_BYTES", 2)
+    world.fill(list("abcde"))
+    assert "for 'a', 'e'. " in load(zip("abcde", "xvvvx", strict=True)).err
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("PORT=1\nDB_HOST=new", "use 'cloudctl apply --merge', or call it 'db/host'"),
+        ("DB_HOST: new", "To change that key, call it 'db/host'"),
+        ("port=1\nPORT=2", "Keep one of them"),
+    ],
+)
+def test_no_variable_gets_a_second_key(cloudctl, world, monkeypatch, text, advice):
+    world.fill(["shop/db/host"])
+    before = state(world)
+    pipe_in(monkeypatch, text.encode())
+    refused = cloudctl("import", "-", "--prefix", "shop/", "--overwrite")
+    assert (refused.status, state(world)) == (1, before)
+    assert advice in refused.err
+
+
+@pytest.mark.parametrize("text", ["DB_HOST=1\ndb/host=2\nPORT=1\nPORT=2", "Save: a\nsave: b"])
+def test_existing_keys_and_names_that_are_no_variables_may_be_alike(cloudctl, world, monkeypatch, text):
+    world.fill(["shop/db/host", "shop/DB_HOST"])
+    pipe_in(monkeypatch, text.encode())
+    assert cloudctl("import", "-", "--prefix", "shop/", "--overwrite").status == 0

@@ -7,6 +7,8 @@ from textwrap import wrap
 
 import pytest
 from dotenv import dotenv_values
+from dotenv.parser import parse_stream
+from dotenv.variables import Variable, parse_variables
 
 from minicloud.cli.formats.import_files import KeyFile, Purpose
 from minicloud.parsing.secret_lines import secrets_in
@@ -14,11 +16,9 @@ from minicloud.parsing.text import BadInput, TextFile
 from tests.support.env_examples import ACCEPTED, REFUSED, Accepted, Refused
 
 
-def read(text: str, name: str = ".env") -> dict[str, str]:
-    file = KeyFile(TextFile(BytesIO(text.encode())), name, purpose=Purpose.APPLY_SETTINGS)
-    values = {entry.key: entry.value.decode() for _, entry in file.read().entries}
-    assert file.warnings == []
-    return values
+def read(text: str, name: str = ".env", chosen: str | None = None) -> dict[str, str]:
+    file = KeyFile(TextFile(BytesIO(text.encode())), name, chosen, purpose=Purpose.APPLY_SETTINGS)
+    return {entry.key: entry.value.decode() for _, entry in file.read().entries}
 
 
 @pytest.mark.parametrize("example", ACCEPTED, ids=lambda example: ascii(example.text[-30:]))
@@ -37,11 +37,63 @@ def test_a_refusal_names_the_line_and_shows_no_value(example: Refused) -> None:
     assert "plum" not in str(raised.value)
 
 
-def test_our_environment_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("DEPLOY_KEY", "plum")
-    assert read("A=${DEPLOY_KEY:-none}") == {"A": "none"}
+@pytest.mark.parametrize("chosen", [None, "env", "dotenv"])
+def test_our_environment_gives_no_value_and_is_not_overruled(
+    monkeypatch: pytest.MonkeyPatch, chosen: str | None
+) -> None:
+    monkeypatch.setattr("os.environ", {"DEPLOY_KEY": "plum"})
+    assert read("DEPLOY_KEY=own\nA=${DEPLOY_KEY:-none}${B:-2}", chosen=chosen) == {"DEPLOY_KEY": "own", "A": "own2"}
     with pytest.raises(BadInput, match="no earlier line"):
-        read("A=${DEPLOY_KEY}")
+        read("A=${DEPLOY_KEY}", chosen=chosen)
+    with pytest.raises(BadInput, match="line 2: the environment sets DEPLOY_KEY") as raised:
+        read("A=1\nDEPLOY_KEY=${DEPLOY_KEY:-none}", chosen=chosen)
+    assert "plum" not in str(raised.value)
+
+
+DOTENV_NAMES = ["A=", "B = ", "export C=", "'D E'=", "\tf:g=\xa0", "export =", "# A=", "H"]
+DOTENV_PIECES = [
+    *"xé \t\xa0\n#$'\"\\{}:=`",
+    "$$",
+    "$A",
+    "${A}",
+    "${B:-b}",
+    "${Z:-$A}",
+    "${Z}",
+    "${",
+    "\\n",
+    "\\a",
+    "\\$",
+]
+
+
+def has_gap_for_python_dotenv(text: str) -> bool:
+    """Return whether the library skips a line, or finds no value for a name or a reference."""
+    known = set()
+    for binding in parse_stream(StringIO(text)):
+        references = [each for each in parse_variables(binding.value or "") if isinstance(each, Variable)]
+        lacks_name = any(each.default is None and each.name not in known for each in references)
+        if binding.error or lacks_name or (binding.key is not None and binding.value is None):
+            return True
+        known.add(binding.key)
+    return False
+
+
+@pytest.mark.medium(but_first=1)
+@pytest.mark.parametrize("seed", range(10))
+def test_the_format_dotenv_has_the_values_of_python_dotenv(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.environ", {})
+    random = Random(seed)
+    for _ in range(300):
+        text = "A=first\nB=\n"
+        for name in random.choices(DOTENV_NAMES, k=2):
+            quote = random.choice(["", "'", '"'])
+            value = "".join(random.choices(DOTENV_PIECES, k=random.randrange(5)))
+            text += name + quote + value + quote + random.choice(["\n", "\n", " # note\n", "#\n"])
+        if has_gap_for_python_dotenv(text):
+            with pytest.raises(BadInput):
+                read(text, chosen="dotenv")
+        else:
+            assert read(text, chosen="dotenv") == dotenv_values(stream=StringIO(text)), text
 
 
 @pytest.mark.parametrize(

@@ -131,10 +131,12 @@ def test_properties_may_be_named_after_http_errors():
     assert read("404: Not Found\n410: Gone") == {"404": "Not Found", "410": "Gone"}
 
 
-def warnings_of(text: str, name: str, chosen: str | None = None) -> str:
-    file = KeyFile(TextFile(BytesIO(text.encode())), name, chosen)
-    list(file.read().entries)
-    return "\n".join(file.warnings)
+def refusal_of(text: str, name: str, chosen: str | None = None) -> str:
+    try:
+        list(KeyFile(TextFile(BytesIO(text.encode())), name, chosen).read().entries)
+    except BadInput as error:
+        return str(error)
+    return ""
 
 
 @pytest.mark.parametrize(
@@ -148,14 +150,14 @@ def warnings_of(text: str, name: str, chosen: str | None = None) -> str:
         "a\\=b c\n",
     ],
 )
-def test_a_file_without_any_assignment_gets_a_warning(text: str) -> None:
-    assert "--format properties" in warnings_of(text, "a.properties")
-    assert warnings_of(text, "a.properties", "properties") == ""
+def test_a_file_without_any_assignment_is_refused(text: str) -> None:
+    assert "--format properties" in refusal_of(text, "a.properties")
+    assert refusal_of(text, "a.properties", "properties") == ""
 
 
 @pytest.mark.parametrize("text", ["", "# nothing", "a 1\nb=", " a : 1", "a\\ b=1", "a\\\n  =1"])
-def test_an_empty_file_or_one_with_an_assignment_gets_no_warning(text: str) -> None:
-    assert warnings_of(text, "a.properties") == ""
+def test_an_empty_file_or_one_with_an_assignment_is_accepted(text: str) -> None:
+    assert refusal_of(text, "a.properties") == ""
 
 
 @pytest.mark.parametrize(
@@ -169,12 +171,12 @@ def test_an_empty_file_or_one_with_an_assignment_gets_no_warning(text: str) -> N
         "spring.profiles=dev",
     ],
 )
-def test_properties_that_are_guessed_to_be_env_get_a_warning(line: str) -> None:
+def test_properties_that_are_guessed_to_be_env_are_refused(line: str) -> None:
     text = f"a=1\r\n#---\r\n{line}\r\n"
     for name in ("-", "a.properties.txt"):
-        assert warnings_of(text, name).startswith("Line 3 has Java's escapes or Spring's profiles")
-    assert warnings_of(text, "-", "env") == ""
-    assert warnings_of(text, "prod.env") == ""
+        assert refusal_of(text, name).startswith("line 3: this has Java's escapes or Spring's profiles")
+    assert refusal_of(text, "-", "env") == ""
+    assert refusal_of(text, "prod.env") == ""
 
 
 @pytest.mark.parametrize(
@@ -189,5 +191,5 @@ def test_properties_that_are_guessed_to_be_env_get_a_warning(line: str) -> None:
         "db.url=jdbc:x://db",
     ],
 )
-def test_an_ordinary_env_file_gets_no_warning(line: str) -> None:
-    assert warnings_of(f"B=1\n#---\n{line}\n", "-") == ""
+def test_an_ordinary_env_file_is_accepted(line: str) -> None:
+    assert refusal_of(f"B=1\n#---\n{line}\n", "-") == ""
