@@ -25,6 +25,12 @@ def test_a_default_name_needs_no_variable(tmp_path, name):
     assert sync_program(tmp_path / f"not in {name}" / "data") == ""
 
 
+@pytest.mark.parametrize("name", ["OneDrive-ShopLtd", "OneDrive-SharedLibraries-Shop", "Dropbox-ShopLtd"])
+def test_macos_has_a_folder_for_each_account(tmp_path, name):
+    assert sync_program(tmp_path / "Library/CloudStorage" / name / "clone/data") == name.partition("-")[0]
+    assert sync_program(tmp_path / "code" / name / "data") == ""
+
+
 def test_the_marker_of_dropbox_is_a_file(tmp_path):
     (tmp_path / ".dropbox").mkdir()
     (tmp_path / "cloud").mkdir()
