@@ -17,7 +17,7 @@ x-node: &node
     retries: 3
   stop_grace_period: 15s   # a node finishes its requests within 10 s
   environment:
-    # The nodes recognise each other by this secret. The default is public: for anything but a demo, put your own into .env.
+    # The nodes recognise each other by this secret. With AUTH_TOKEN, they derive one in place of this public default.
     MINICLOUD_CLUSTER_SECRET: ${MINICLOUD_CLUSTER_SECRET:-a secret for the demo that everybody knows}
     # A token for writes and administration, if your environment has one. Without it, whoever reaches the port may write.
     AUTH_TOKEN:

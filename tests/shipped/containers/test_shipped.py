@@ -18,6 +18,7 @@ from packaging.utils import canonicalize_name
 from minicloud.config import load_settings
 from minicloud.node.node import HANDOVER_TIMEOUT_S
 from minicloud.service import health
+from minicloud.service.credentials import DEMO_SECRET
 from minicloud.service.node_service import REQUEST_GRACE_S
 from tests.shipped.containers import image
 from tests.shipped.containers.engine import HEALTH
@@ -240,7 +241,7 @@ def test_a_node_reads_secret_and_token_from_the_environment(service: dict[str, A
         "MINICLOUD_BOOTSTRAP_EXPECT",
         "MINICLOUD_RAFT_LISTEN_ADDR",
     }
-    assert variables[SECRET].startswith(f"${{{SECRET}:-"), "there must be a default"
+    assert variables[SECRET] == f"${{{SECRET}:-{DEMO_SECRET}}}", "a node must recognize the public default"
     assert variables["AUTH_TOKEN"] is None, "there must be no default"
     assert variables["MINICLOUD_ALLOW_TOKEN_REMOVAL"] is None, "only the user may allow it"
     assert variables["MINICLOUD_AUTH_READS"] is None, "a default would override auth_reads in a config"

@@ -16,7 +16,7 @@ from minicloud.common.addresses import Address
 from minicloud.common.system.stopwatch import Stopwatch
 from minicloud.config import Settings, TlsSettings
 from minicloud.peer.proofs import secret_from_token
-from minicloud.service.credentials import CHECK_INTERVAL_S, DAY_S, RETRY_S, Credentials
+from minicloud.service.credentials import CHECK_INTERVAL_S, DAY_S, DEMO_SECRET, RETRY_S, Credentials
 from tests.support.certificates import Authority
 from tests.support.mounted_secret import mount
 
@@ -61,6 +61,16 @@ def test_each_token_gives_a_secret_if_none_is_set(file: Path) -> None:
     file.write_text("a\nb\n")
     node.wait()
     assert node.credentials.secrets[1:] == (secret_from_token("b"),)
+
+
+@pytest.mark.medium
+def test_a_node_with_a_token_does_not_trust_the_secret_of_the_demo() -> None:
+    def secrets(**settings):
+        return WatchedCredentials(**settings).credentials.secrets
+
+    assert secrets(cluster_secret=DEMO_SECRET) == (DEMO_SECRET.encode(),)
+    assert secrets(cluster_secret=DEMO_SECRET, auth_token="a") == (secret_from_token("a"),)
+    assert secrets(cluster_secret=(DEMO_SECRET, "own"), auth_token="a") == (b"own",)
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege there")
