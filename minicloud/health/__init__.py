@@ -21,7 +21,7 @@ from minicloud.health.access import open_members
 from minicloud.health.conflicts import different_clusters, rival_leaders
 from minicloud.health.findings import CHANGE_CA_STEP, GUIDES, NO_RESPONSE, RENEW_STEP, Verdict, urgency_of
 from minicloud.health.liveness import ClusterHealth
-from minicloud.health.maintenance import STORE_WARNING_PERCENT
+from minicloud.health.maintenance import STORE_WARNING_PERCENT, wrong_clocks
 from minicloud.health.observed import Observed, ReportedStatus
 from minicloud.health.quorum import restart_risks
 from minicloud.health.stability import last_change
@@ -41,6 +41,7 @@ __all__ = [
     "open_members",
     "restart_risks",
     "rival_leaders",
+    "wrong_clocks",
 ]
 
 

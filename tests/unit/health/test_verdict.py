@@ -217,6 +217,25 @@ def test_mixed_versions_say_whether_the_step_is_tested_and_can_be_undone(version
     assert step in verdict.next_step
 
 
+@pytest.mark.parametrize(
+    ("offsets_s", "wrong"),
+    [
+        ([DAY_S], []),
+        ([0, 100, -70], []),
+        ([0, 0, None], []),
+        ([2 * DAY_S, 0, 1], ["n1 is 2 days ahead of"]),
+        ([0, -240, 0], ["n2 is 4 minutes behind"]),
+        ([0, 3 * 3600, None], ["n1 is 3 hours behind", "n2 is 3 hours ahead of"]),
+        ([0, 0, 0, 600, 600], ["n4 is 10 minutes ahead of", "n5 is 10 minutes ahead of"]),
+    ],
+)
+def test_a_clock_that_agrees_with_no_majority_is_named(offsets_s, wrong) -> None:
+    times = [None if each is None else 1e9 + each for each in offsets_s]
+    verdict = judge([node(f"n{number}", unix_time=time) for number, time in enumerate(times, start=1)])
+    assert verdict.code == ("wrong_clock" if wrong else "healthy")
+    assert not wrong or verdict.text == " ".join(f"The clock of {each} the other members'." for each in wrong)
+
+
 def test_no_way_back_is_promised_if_no_member_reports_its_format() -> None:
     old = CURRENT | {"format": None}
     assert "untested" in judge([node("n1", old), node("n2", old), node("n3", old, version="0.29.0")]).next_step

@@ -231,6 +231,8 @@ def test_status_check_exits_5_unless_the_cluster_is_healthy(
         ({"lag_entries": 0}, {"commit_index": 6039}, "node3 is 6,000 entries behind."),
         ({}, {"unlinked_ids": ["node2"]}, "node2 has no link with node3."),
         ({}, {"unlinked_ids": ["node2"], "uptime_seconds": 0.5}, "node2 has no link with node3."),
+        ({}, {"unix_time": 1_800_000_600}, "The clock of node3 is 10 minutes ahead of the other members'."),
+        ({}, {"unix_time": 1_800_000_060}, ""),
         ({"lag_entries": 4000}, {}, ""),
         ({"lag_entries": 6000, "suffrage": "Learner"}, {"unlinked_ids": ["node2"]}, ""),
         ({}, {"unlinked_ids": ["removed"]}, ""),
@@ -241,7 +243,7 @@ def test_status_check_does_not_clear_an_unsafe_restart(
     network: Network, cloudctl: Cloudctl, listed: dict[str, object], reported: dict[str, object], risk: str
 ) -> None:
     third = "127.0.0.1:9003"
-    leader = STATUS | {"version": __version__, "cluster_id": "one"}
+    leader = STATUS | {"version": __version__, "cluster_id": "one", "unix_time": 1_800_000_000}
     follower = leader | {"state": "Follower"}
     listing = members(member("node1", SERVER, is_leader=True), member("node2", OTHER), member("node3", third, **listed))
     network.serve(SERVER, listing, document(leader), NO_SERVICES)
