@@ -38,6 +38,8 @@ def test_a_stray_no_break_space_is_refused(form, text):
     [
         ("yaml", "a: '1_'\nb: 5_432\nc: |-\n  1_\nd: 1 # one_", ["1_", "5_432", "1_", "1"]),
         ("env", "a='1_'\nb=\"_1\"\nc=5_432\nd=1 # one_", ["1_", "_1", "5_432", "1"]),
+        ("yaml", "a: Nom_:_", ["Nom_:_"]),
+        ("env", "a=«_\nb=_»", ["«_", "_»"]),
         ("dotenv", "a=1_\nb=1_# one", ["1", "1"]),
         ("properties", "a=1\\u00a0\nb=5_432\nc=Build_#1", ["1_", "5_432", "Build_#1"]),
     ],
