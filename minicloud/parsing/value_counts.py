@@ -11,7 +11,6 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import filterfalse, islice
-from typing import Any
 
 import yaml
 
@@ -72,26 +71,19 @@ def _exceeds(text: str, limit: int, pattern: re.Pattern[str], characters: str) -
     return _is_longer((found for found in pattern.finditer(text) if found.lastindex), limit)
 
 
-def yaml_exceeds(text: str, limit: int, loader: Any) -> bool:
-    """Return whether YAML has more than ``limit`` values.
-
-    libyaml does the counting, because it is many times faster than ``loader``. But libyaml may be
-    missing, and it refuses some texts that ``loader`` accepts.
-    """
-    if len(text) <= limit:
-        return False
-    for each in (getattr(yaml, "CSafeLoader", loader), loader):
-        with suppress(yaml.YAMLError, ValueError, OverflowError):
-            return _is_longer(_yaml_values(text, each), limit)
+def yaml_exceeds(text: str, limit: int) -> bool:
+    """Return whether YAML has more than ``limit`` values."""
+    with suppress(yaml.YAMLError, ValueError):
+        return len(text) > limit and _is_longer(_yaml_values(text), limit)
     return False
 
 
-def _yaml_values(text: str, loader: Any) -> Iterator[yaml.Event]:
+def _yaml_values(text: str) -> Iterator[yaml.Event]:
     """Yield an event for each value, but not for the names in a mapping."""
     expected = ["item"]
     """What comes next in each open list or mapping."""
     following = {"item": "item", "name": "value", "value": "name"}
-    for event in yaml.parse(text, loader):
+    for event in yaml.parse(text, yaml.CSafeLoader):
         if isinstance(event, yaml.CollectionEndEvent):
             expected.pop()
         elif isinstance(event, yaml.NodeEvent):
@@ -109,7 +101,7 @@ def yaml_setting_lengths(text: str, document: int, prefix: str) -> Iterator[int]
 
     ``document`` counts the non-empty documents from 1. The result ends early at a syntax error.
     """
-    events = yaml.parse(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+    events = yaml.parse(text, yaml.CSafeLoader)
     nodes = (event for event in events if isinstance(event, yaml.NodeEvent | yaml.CollectionEndEvent))
     with suppress(yaml.YAMLError, ValueError, OverflowError, RecursionError):
         for number, root in enumerate(filterfalse(_is_empty, nodes), 1):

@@ -456,3 +456,10 @@ def test_a_pasted_no_break_space_is_refused(cloudctl, shop, editor):
     editor([("db-old", "db-new\xa0")])
     assert "found a no-break space" in cloudctl("edit", "shop/", "--yes").err
     assert shop.value("shop/db/host") == b"db-old"
+
+
+def test_a_value_that_the_file_has_with_a_tag_does_not_get_in_the_way(cloudctl, shop, editor):
+    shop.put("shop/faq", b"Q:\tWhy")
+    editor([("db-old", "db-new")])
+    assert cloudctl("edit", "shop/", "--yes").status == 0
+    assert (shop.value("shop/db/host"), shop.value("shop/faq")) == (b"db-new", b"Q:\tWhy")

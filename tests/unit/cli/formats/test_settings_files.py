@@ -308,3 +308,8 @@ def test_an_env_file_holds_values_that_begin_like_a_windows_path(start: str) -> 
     for rest in product(["", "\\", '"', "'", "$", "temp", "\n"], repeat=3):
         values = {"A": (start + "".join(rest)).encode()}
         assert as_apply_reads(dump("env", settings(values))) == values
+
+
+def test_yaml_keeps_emoji_readable() -> None:
+    written = dump("yaml", settings({"🎉": "Hi 😀\nthere".encode(), "private": "\ue000\ue001".encode()}))
+    assert written.decode() == '---\n🎉: |-\n  Hi 😀\n  there\nprivate: "\ue000\ue001"\n'
