@@ -5,9 +5,13 @@ Everything comes from the routes' declarations.
 
 from __future__ import annotations
 
+import ast
+import inspect
 import re
+import sys
 from collections.abc import Iterator
 from http import HTTPStatus
+from itertools import pairwise
 from types import NoneType
 from typing import Any, get_args
 
@@ -19,7 +23,6 @@ from minicloud.common.status import ALWAYS_COMPLETE
 from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
 from minicloud.http.problems import Code, ProblemDocument
 from minicloud.web.options import KEY, LEASE, matching, options_of
-from minicloud.web.pages.field_docs import field_docs
 from minicloud.web.problems import Answer
 from minicloud.web.routing import Access, Declaration, RouteTable, app
 
@@ -53,6 +56,9 @@ _ALWAYS = (
     Code.OVERLOADED,
 )
 """The errors that every route can return."""
+
+_CLASS = re.compile(r"\nclass (?P<name>\w+).*:(?:\n+ .*)+")
+"""Matches a class definition: its first line, and the indented lines that follow."""
 
 
 def _first_paragraph(docstring: str) -> str:
@@ -138,10 +144,48 @@ def _structs_in(described: msgspec.inspect.Type) -> Iterator[msgspec.inspect.Str
             yield from _structs_in(described.type)
 
 
+def _field_docs(struct: type[msgspec.Struct]) -> dict[str, str]:
+    """Return the docstring of each field that has one, by the field's name in Python.
+
+    Python discards the docstrings of fields when it compiles a module. So they are read from the
+    source file, and only when a client requests the API description.
+    """
+    docs: dict[str, str] = {}
+    for base in reversed(struct.__mro__):
+        if issubclass(base, msgspec.Struct) and base is not msgspec.Struct:
+            docs.update(_own_docs(base))
+    return docs
+
+
+def _own_docs(struct: type[msgspec.Struct]) -> Iterator[tuple[str, str]]:
+    for field, following in pairwise(_statements(struct)):
+        match field, following:
+            case ast.AnnAssign(target=ast.Name(name)), ast.Expr(ast.Constant(str(text))):
+                yield name, " ".join(text.split())
+
+
+def _statements(struct: type[msgspec.Struct]) -> list[ast.stmt]:
+    """Return the statements in the body of a class, or an empty list if there is no source file.
+
+    The class is found with a regular expression. ``inspect.getsource(struct)`` would parse the
+    whole module once for each class, which would stall the node.
+    """
+    try:
+        source = inspect.getsource(sys.modules[struct.__module__])
+    except OSError:
+        return []
+    classes = {found["name"]: found[0] for found in _CLASS.finditer(source)}
+    if struct.__name__ not in classes:
+        return []
+    (definition,) = ast.parse(classes[struct.__name__]).body
+    assert isinstance(definition, ast.ClassDef)
+    return definition.body
+
+
 def _complete(schema: dict[str, Any], struct: msgspec.inspect.StructType) -> None:
     """Add what msgspec omits from a struct's schema: field descriptions and required fields."""
     properties = schema["properties"]
-    docs = field_docs(struct.cls)
+    docs = _field_docs(struct.cls)
     for field in struct.fields:
         if field.name in docs:
             properties[field.encode_name]["description"] = docs[field.name]

@@ -6,8 +6,7 @@ modules:
 - ``options``: the query parameters.
 - ``documents``: the response bodies.
 - ``shown_plans``: the ``plan`` string, which ties a write to the dry run that preceded it.
-- ``rewriter``: the phases of a request.
-- ``progress``: what a request has written so far.
+- ``rewriter``: the phases of a request, and what it has written so far.
 
 A client may send the same request several times with the same ``Idempotency-Key``; each of these is
 an *attempt*. A *step* is one ``Rewrite`` command, which makes one revision.

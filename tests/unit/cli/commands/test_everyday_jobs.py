@@ -6,7 +6,7 @@ import re
 import pytest
 from attrs import evolve
 
-from minicloud.cli.display.excerpts import excerpt
+from minicloud.cli.commands.find import excerpt
 from minicloud.kv.commands import Edit, Rewrite
 from tests.support.scripted_servers import document, problem
 from tests.unit.cli.in_process import SERVER, pipe_in

@@ -55,7 +55,7 @@ def test_a_token_with_several_prefixes_can_compare_its_keys(cloudctl, load, netw
 
 
 def test_only_the_keys_of_the_file_are_read(load, world, monkeypatch):
-    monkeypatch.setattr("minicloud.cli.checks.overwrites.KEYS_PER_REQUEST", 2)
+    monkeypatch.setattr("minicloud.cli.commands.transfers.KEYS_PER_REQUEST", 2)
     monkeypatch.setattr("minicloud.client.TwistedClient.page", None)
     world.fill([f"k/{number:02}" for number in range(30)])
     assert "for 'k/29'. " in load([("k/00", "v"), ("k/15", "v"), ("k/29", "other")]).err

@@ -7,8 +7,7 @@ import re
 import pytest
 
 from minicloud.http.turns import TurnBudget, run_at_once
-from minicloud.web.pages.docs import Docs, shipped_docs
-from minicloud.web.pages.page_groups import UNLISTED, page_groups, reference_pages
+from minicloud.web.pages.docs import UNLISTED, Docs, page_groups, reference_pages, shipped_docs
 from minicloud.web.pages.search_index import SearchIndex
 from minicloud.web.routes import pages
 from tests.support.processes import TOP
