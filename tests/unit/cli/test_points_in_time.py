@@ -145,14 +145,13 @@ def test_a_time_from_the_history_means_the_same_with_and_without_its_offset(
 
 
 @sets_the_zone
-@pytest.mark.parametrize(
-    "detail", ["the earliest moment that is kept is revision 7 ({})", "the cluster's clock says {}"]
-)
+@pytest.mark.parametrize("field", ["known_since_time", "cluster_time"])
 def test_a_time_in_the_error_of_a_node_is_shown_in_local_time(
-    in_berlin: None, network: Network, cloudctl: Cloudctl, detail: str
+    in_berlin: None, network: Network, cloudctl: Cloudctl, field: str
 ) -> None:
-    network.serve(SERVER, problem(410, "not_kept", detail.format("2026-01-31T12:00:00.123Z")))
-    assert detail.format("2026-01-31T13:00:00.123+01:00") in cloudctl("get", "k", "--at", "1").err
+    time = "2026-01-31T12:00:00.123Z"
+    network.serve(SERVER, problem(410, "not_kept", f"any words ({time})", **{field: time}))
+    assert "any words (2026-01-31T13:00:00.123+01:00)" in cloudctl("get", "k", "--at", "1").err
 
 
 @sets_the_zone

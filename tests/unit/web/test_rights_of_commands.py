@@ -167,6 +167,7 @@ def test_a_refusal_tells_the_client_its_rights():
         "read_only": False,
         "prefixes": ("app/",),
         "read_prefixes": ("shared/",),
+        "is_prefix": True,
     }
 
 
