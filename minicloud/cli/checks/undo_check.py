@@ -10,39 +10,33 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from minicloud.cli.checks.history_rules import keeps_all_keys, keeps_nothing, readable_rules, wants_warnings
+from minicloud.cli.checks.history_rules import keeps_all_keys, readable_rules, wants_warnings
 from minicloud.cli.checks.optional_requests import OptionalRequests
 from minicloud.cli.display.output import named_keys, write_message
 from minicloud.cli.display.undo_remarks import write_how_to_undo
 from minicloud.cli.invocation import Invocation
 from minicloud.cli.reactor_thread import sleep
-from minicloud.common.limits import DEFAULT_MAX_VALUE_BYTES, MAX_VALUE_BYTES_LIMIT
 from minicloud.common.revision_lists import MAX_REVISIONS
 from minicloud.common.text import size
 
 if TYPE_CHECKING:
-    from minicloud.client import HistoryRules, RewriteResult
+    from minicloud.client import RewriteResult
 
 POLL_S = 0.1
 """The pause between two looks at a history that is still shrinking."""
-
-SLACK_SHARE = 0.01
-"""A history that shrinks may free up to this share of its limit more than it has to."""
-
-KEY_OVERHEAD_BYTES = 750
-"""Roughly what a changed key takes in the history, besides its earlier value."""
-
-LARGE_SHARE = 1 / 64
-"""A change that takes this share of the history may well be its largest group of keys."""
 
 
 class _Usage(NamedTuple):
     used_bytes: int
     limit_bytes: int
+    overflow_revision: int | None  # None if the node is too old to report it.
 
-    def lacks_room_for(self, value_bytes: int) -> bool:
-        """Whole values are dropped, so after an overflow, up to one value's space is free."""
-        return self.used_bytes + value_bytes > self.limit_bytes * (1 - SLACK_SHARE)
+    @property
+    def is_shrinking(self) -> bool:
+        return self.used_bytes > self.limit_bytes
+
+    def has_overflowed_since(self, revision: int) -> bool:
+        return self.is_shrinking or (self.overflow_revision or 0) >= revision
 
 
 def explain_undo(ctl: Invocation, revisions: Sequence[int], *, has_warned_of_rules: bool = False) -> None:
@@ -64,32 +58,32 @@ def warn_unless_undoable(ctl: Invocation, revisions: Sequence[int], *, has_warne
     if not revisions or not (are_several or wants_warnings()):
         return
     usage = _settled_usage(ctl, max(revisions))
-    may_have_overflowed = usage is not None and usage.lacks_room_for(MAX_VALUE_BYTES_LIMIT)
-    checks_rules = are_several and not has_warned_of_rules
-    if not may_have_overflowed and not checks_rules:
-        return
-    found = readable_rules(ctl)
-    suspects_rules = checks_rules and (found is None or not keeps_all_keys(found.rules))
+    may_have_overflowed = usage is not None and (usage.is_shrinking or usage.overflow_revision != 0)
+    suspects_rules = are_several and not has_warned_of_rules and _may_keep_nothing(ctl)
     if not may_have_overflowed and not suspects_rules:
         return
 
     # While the history shrinks, a dry run would count on versions that are about to be dropped.
-    is_shrinking = usage is not None and usage.used_bytes > usage.limit_bytes
-    undo = None if is_shrinking else _dry_run(ctl, revisions)
+    undo = None if usage is not None and usage.is_shrinking else _dry_run(ctl, revisions)
     if undo is None:
-        if usage is not None and usage.lacks_room_for(DEFAULT_MAX_VALUE_BYTES):
+        if usage is not None and usage.has_overflowed_since(min(revisions)):
             _warn_of_overflow(usage, is_certain=False)
         if suspects_rules:
             write_message("Note: undo cannot bring back the values of keys that keep no history.")
     elif _lacks_values(undo):
-        is_explained = has_warned_of_rules or _warn_of_rules(undo, found)
-        if usage is not None and _is_overflow(undo, usage, found, min(revisions)):
+        is_explained = has_warned_of_rules or _warn_of_rules(undo)
+        if usage is not None and undo.document.get("history_overflowed"):
             _warn_of_overflow(usage, is_certain=True)
         elif not is_explained:
             write_message(
                 "Warning: undo cannot take all of this back. Some earlier values are gone, "
                 "for example because the history keeps nothing for their keys."
             )
+
+
+def _may_keep_nothing(ctl: Invocation) -> bool:
+    found = readable_rules(ctl)
+    return found is None or not keeps_all_keys(found.rules)
 
 
 def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
@@ -105,8 +99,9 @@ def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
     while status := requests.result(node_status(ctl.session.router, ctl.options.timeout_s)):
         if not status.get("max_history_bytes"):
             return None
-        usage = _Usage(status.get("history_bytes", 0), status["max_history_bytes"])
-        if status.get("revision", revision) >= revision and usage.used_bytes <= usage.limit_bytes:
+        overflow_revision = status.get("history_overflow_revision")
+        usage = _Usage(status.get("history_bytes", 0), status["max_history_bytes"], overflow_revision)
+        if status.get("revision", revision) >= revision and not usage.is_shrinking:
             break
         sleep(POLL_S)
     return usage
@@ -125,42 +120,13 @@ def _dry_run(ctl: Invocation, revisions: Sequence[int]) -> RewriteResult | None:
 
 def _lacks_values(undo: RewriteResult) -> bool:
     """A lost delete leaves no name behind, so it shows only in ``unknown_revisions``."""
-    return bool(undo.unknown_revisions or _unknown_keys(undo))
+    return bool(undo.unknown_revisions) or any(each.reason == "unknown" for each in undo.left_out)
 
 
-def _unknown_keys(undo: RewriteResult) -> list[str]:
-    return [each.key for each in undo.left_out if each.reason == "unknown"]
-
-
-def _is_overflow(undo: RewriteResult, usage: _Usage, found: HistoryRules | None, first_revision: int) -> bool:
-    """Return whether an undo lacks values because the history has no room for them.
-
-    Return False if the only cause is a rule that keeps nothing. In a dry run, both look alike.
-    """
-    has_large_values = any(change.omitted for change in undo.changes)
-    average_bytes = usage.used_bytes // max(undo.written, 1) if has_large_values else 0
-    if not usage.lacks_room_for(max(DEFAULT_MAX_VALUE_BYTES, average_bytes)):
-        return False
-    if found is not None:
-        groups = found.document.get("largest_groups", ())  # A group that keeps nothing is not listed.
-        has_dropped_deletes = any(group["complete_since"] >= first_revision for group in groups)
-        if has_dropped_deletes or keeps_all_keys(found.rules):
-            return True
-        names_all_keys = undo.left_out_count == len(undo.left_out)
-        if names_all_keys and all(keeps_nothing(found.rules, key) for key in _unknown_keys(undo)):
-            return False
-    # Only the largest group loses versions, the oldest first. So whatever is left of a change that
-    # has overflowed is as large as any other group.
-    kept_bytes = sum(len(change.value) + KEY_OVERHEAD_BYTES for change in undo.changes if change.value is not None)
-    return has_large_values or kept_bytes > usage.limit_bytes * LARGE_SHARE
-
-
-def _warn_of_rules(undo: RewriteResult, found: HistoryRules | None) -> bool:
+def _warn_of_rules(undo: RewriteResult) -> bool:
     """Name the overwritten keys that keep no history, and return whether there are any."""
     # With unknown revisions, a dry run also names keys that the change has not touched.
-    if found is None or undo.unknown_revisions:
-        return False
-    lost = [key for key in _unknown_keys(undo) if keeps_nothing(found.rules, key)]
+    lost = [] if undo.unknown_revisions else undo.document.get("keys_without_history", [])
     if lost:
         at_least = "at least " if undo.left_out_count > len(undo.left_out) else ""
         keys = at_least + named_keys(lost)

@@ -12,7 +12,7 @@ from minicloud.kv.commands import PutMany
 from minicloud.node.quotas import history_limit
 from tests.support.scripted_servers import document, problem, raw, silence
 from tests.unit.cli.in_process import SERVER, answer, pipe_in
-from tests.unit.cli.real_routes import simulated_cluster
+from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster
 
 FULL = "the history is full"
 LIMIT_BYTES = 100_000
@@ -105,12 +105,29 @@ def test_a_script_that_is_promised_a_whole_undo_gets_both_warnings(cloudctl, wor
     assert said.splitlines()[-1].startswith("  cloudctl undo --revision")
 
 
+@pytest.mark.medium
+def test_a_dry_run_says_why_values_are_missing(cloudctl, world):
+    bearer = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
+
+    def causes_after(keys):
+        store(world, keys, b"new")
+        planned = world.ask("POST", f"/undo?revisions={world.revision()}&partial&dry_run", bearer).json
+        return planned["keys_without_history"], planned["history_overflowed"]
+
+    cloudctl("history-rule", "set", "vault/", "--versions", "0")
+    store(world, [*MANY, "vault/a", "small/a"])
+    assert causes_after(MANY) == ([], True)
+    assert causes_after(["vault/a", "small/a"]) == (["vault/a"], False)
+
+
 def deleted(*revisions):
     return document({"deleted": 20, "revision": revisions[-1], "revisions": revisions})
 
 
 def status(used_bytes, revision=1000):
-    return document({"history_bytes": used_bytes, "max_history_bytes": GIB, "revision": revision})
+    """A history that is full has just overflowed."""
+    sizes = {"history_bytes": used_bytes, "max_history_bytes": GIB}
+    return document(sizes | {"revision": revision, "history_overflow_revision": revision if used_bytes else 0})
 
 
 def rules(versions=10):
@@ -135,9 +152,15 @@ def test_a_script_keeps_its_undo_command_if_no_history_is_kept(cloudctl, network
 
 def test_the_check_waits_until_the_history_has_settled_and_covers_all_revisions(cloudctl, network):
     settling = (status(0, revision=1), status(2 * GIB), status(GIB))
-    dry_runs = (planned(), planned(unknown_revisions=[600]))
+    dry_runs = (planned(), planned(unknown_revisions=[600], history_overflowed=True))
     network.serve(SERVER, deleted(*range(1, 601)), rules(), *settling, rules(), *dry_runs)
     assert f"{FULL} at 1.0 GiB, so undo cannot" in cloudctl("delete", "--prefix", "a/").err
+
+
+def test_a_node_that_names_no_cause_still_gets_its_dry_run(by_hand, network):
+    older = document({"history_bytes": GIB, "max_history_bytes": GIB, "revision": 9})
+    network.serve(SERVER, deleted(9), rules(), older, planned(unknown_revisions=[9]))
+    assert "undo cannot take all of this back. Some earlier values" in by_hand("delete", "--prefix", "a/").err
 
 
 @pytest.mark.parametrize("failure", [silence, problem(403, "forbidden"), raw(200, b"<html>")])
