@@ -11,9 +11,8 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from minicloud.client.settings.binding.fields import ModelField, folded
+from minicloud.client.settings.binding.fields import ModelField, SettingsOptions, folded
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
-from minicloud.client.settings.binding.options import SettingsOptions
 from minicloud.client.settings.binding.scalars import parse_json
 
 _SEPARATORS = ("/", "__")

@@ -35,6 +35,7 @@ from typing_extensions import ReadOnly
 from minicloud.client.settings.binding.faults import list_choices
 from minicloud.client.settings.binding.fields import (
     ModelField,
+    SettingsOptions,
     fields_of,
     folded,
     has_own_check,
@@ -42,8 +43,8 @@ from minicloud.client.settings.binding.fields import (
     is_model,
     is_pydantic,
     model_validators_of,
+    options_of,
 )
-from minicloud.client.settings.binding.options import SettingsOptions, options_of
 
 _PARSING_VALIDATORS = {"BeforeValidator", "PlainValidator", "WrapValidator"}
 _VALIDATORS = {"AfterValidator", *_PARSING_VALIDATORS}

@@ -9,10 +9,9 @@ from collections.abc import Iterator
 import msgspec
 from attrs import frozen
 
-from minicloud.client.settings.binding.fields import ModelField
+from minicloud.client.settings.binding.fields import ModelField, SettingsOptions
 from minicloud.client.settings.binding.matching import Entry, is_taken, match_fields, match_item
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
-from minicloud.client.settings.binding.options import SettingsOptions
 
 Path = tuple[str, ...]
 """The names of the fields and dict items that lead to a value, such as ``("db", "port")``."""

@@ -14,11 +14,10 @@ from typing import Any
 from attrs import evolve, frozen
 
 from minicloud.client.settings.binding import defaults
-from minicloud.client.settings.binding.fields import DeclaredName
+from minicloud.client.settings.binding.fields import DeclaredName, SettingsOptions
 from minicloud.client.settings.binding.matching import Entry, starts_of
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
 from minicloud.client.settings.binding.nesting import NestedField, Path, nested_fields
-from minicloud.client.settings.binding.options import SettingsOptions
 
 
 @frozen(kw_only=True)

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from minicloud.cli.formats.files import open_output
-from minicloud.client.transports.uploads import PIECE_BYTES
+from minicloud.client.requests import PIECE_BYTES
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
 from tests.unit.cli.in_process import SERVER, Cloudctl, RecordingTerminal, answer, pipe_in
 from tests.unit.cli.real_routes import simulated_cluster

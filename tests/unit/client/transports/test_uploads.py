@@ -5,7 +5,8 @@ from io import BytesIO
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 
-from minicloud.client.transports.uploads import PIECE_BYTES, FileUpload
+from minicloud.client.requests import PIECE_BYTES
+from minicloud.client.transports.with_treq import FileUpload
 
 
 def test_a_repeated_upload_is_complete_while_the_rejected_one_goes_on() -> None:
