@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import parse_qsl
 
 from attrs import evolve, field, frozen
@@ -38,18 +39,20 @@ class Session:
 
     async def send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
         """Send a request, with retries. ``wait_s`` extends the timeout, as for a long poll."""
-        if self.queues is None or request.stays_open:
-            response = await self.router.call(request, self.timeout_s, extra_s=wait_s)
-        else:
-            call = partial(self.router.call, extra_s=wait_s)
-            response = await self.queues.of_running_loop().run(call, request, self.timeout_s)
+        response = await self.call(request, wait_s)
         if "stale" in request.target:  # Only a shortcut: ``check`` tests for the flag exactly.
             self.stale_reads.check(request, response)
         if response.status >= 400 and request.writes:
-            self._report_loss(request, response)
+            self.report_loss(request, response)
         return response
 
-    def _report_loss(self, request: ClientRequest, response: NodeResponse) -> None:
+    def call(self, request: ClientRequest, wait_s: float) -> Coroutine[Any, Any, NodeResponse]:
+        """Like ``send``, but draw no conclusions from the response."""
+        if self.queues is None or request.stays_open:
+            return self.router.call(request, self.timeout_s, extra_s=wait_s)
+        return self.queues.of_running_loop().run(partial(self.router.call, extra_s=wait_s), request, self.timeout_s)
+
+    def report_loss(self, request: ClientRequest, response: NodeResponse) -> None:
         """If a write was refused because of a lost lock or lease, tell the object that holds it."""
         problem = responses.problem(response)
         if problem.code == "fence_lost":

@@ -4,15 +4,16 @@ import asyncio
 import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context, copy_context
 
 import httpx
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.client import AsyncClient, Client, ClientError, LockLost
+from minicloud.client import AsyncClient, Client, ClientError, InvalidResponse, LockLost, Unauthorized
 from minicloud.client.fences import JobFence
 from minicloud.client_config.connection import ChosenCluster
-from tests.unit.client.accepting_node import SERVER, TTL_S, AcceptingNode
+from tests.unit.client.accepting_node import DONE, SERVER, TTL_S, AcceptingNode
 
 FENCE_LOST = {"status": 412, "code": "fence_lost", "detail": "it is gone"}
 
@@ -99,10 +100,10 @@ def test_a_lost_lock_stops_writes_until_its_block_ends(node):
     kv = node.client()
     with pytest.raises(LockLost), kv.lock("lock", TTL_S):
         node.refusal = FENCE_LOST
-        with pytest.raises(LockLost):
+        with pytest.raises(LockLost, match=r"it is gone.*'lock:12'.*fence=False"):
             kv["k"] = "v"
         node.refusal = None
-        with pytest.raises(LockLost):
+        with pytest.raises(LockLost, match=r"it is gone.*'lock:12'.*fence=False"):
             del kv["k"]
         kv.put("goodbye", "v", fence=False)
     assert node.fence_of_put(kv) is None
@@ -186,33 +187,230 @@ def test_a_fence_without_its_origin_applies_everywhere(node, monkeypatch):
     assert node.fence_of_put(node.at("other", "u")) == "job:7"
 
 
-def test_a_task_is_fenced_only_if_it_began_in_the_block_and_only_until_its_end(node):
+async def put_when(event, kv, key):
+    await event.wait()
+    await kv.put(key, "v")
+
+
+def test_a_task_is_fenced_only_if_it_began_in_the_block_and_only_until_its_release(node):
     async def main():
-        kv = AsyncClient(SERVER, transport=httpx.MockTransport(node.respond))
+        kv = node.async_client()
         is_held, is_over = asyncio.Event(), asyncio.Event()
-
-        async def put_when(event, key):
-            await event.wait()
-            await kv.put(key, "v")
-
-        request = asyncio.create_task(put_when(is_held, "other request"))
-        with pytest.raises(LockLost):
-            async with kv.lock("lock", TTL_S):
-                is_held.set()
-                survivor = asyncio.create_task(put_when(is_over, "survivor"))
-                await kv.put("own", "v")
-                await asyncio.gather(kv.put("child", "v"), request)
-                node.refusal = FENCE_LOST
-                await asyncio.gather(kv.put("refused", "v"), return_exceptions=True)
-                await is_over.wait()
-        node.refusal = None
+        request = asyncio.create_task(put_when(is_held, kv, "other request"))
+        async with kv.lock("lock", TTL_S):
+            is_held.set()
+            survivor = asyncio.create_task(put_when(is_over, kv, "survivor"))
+            await kv.put("own", "v")
+            await asyncio.gather(kv.put("child", "v"), request)
         is_over.set()
         await survivor
         await kv.put("after", "v")
 
     asyncio.run(main())
-    fenced = dict.fromkeys(["own", "child", "refused"], "lock:12")
+    fenced = dict.fromkeys(["own", "child"], "lock:12")
     assert node.fences_by_key() == fenced | dict.fromkeys(["other request", "survivor", "after"])
+
+
+@pytest.mark.parametrize("end", ["exception", "refused write", "refused write of a task", "refused release"])
+def test_a_task_that_outlives_a_failed_block_stays_fenced(node, end):
+    async def main():
+        kv = node.async_client()
+        is_over = asyncio.Event()
+        with pytest.raises(KeyError if end == "exception" else LockLost):
+            async with kv.lock("lock", TTL_S):
+                survivor = asyncio.create_task(put_when(is_over, kv, "survivor"))
+                if end == "exception":
+                    raise KeyError
+                node.refusal = FENCE_LOST
+                if end == "refused write":
+                    await kv.delete("k")
+                elif end == "refused write of a task":
+                    await asyncio.gather(kv.delete("k"), is_over.wait())
+        node.refusal = None
+        is_over.set()
+        await asyncio.create_task(kv.put("later task", "v"))
+        await kv.put("after", "v")
+        async with kv.lock("lock", TTL_S):
+            with pytest.raises(LockLost, match="fence=False"):
+                await survivor
+
+    asyncio.run(main())
+    assert node.fences_by_key() == {"later task": None, "after": None}
+
+
+def test_a_thread_that_outlives_a_failed_block_stays_fenced_until_it_takes_the_lock_itself(node):
+    kv = node.client()
+    with pytest.raises(KeyError), kv.lock("lock", TTL_S):
+        job = copy_context()  # as in asyncio.to_thread
+        raise KeyError
+    with pytest.raises(LockLost):
+        job.run(kv.put, "k", "v")
+    assert job.run(node.fence_of, WRITES["put"], kv, fence=False) is node.fence_of_put(kv) is None
+    again = kv.lock("lock", TTL_S)
+    job.run(again.acquire)
+    assert job.run(node.fence_of_put, kv) == "lock:12"
+    again.release()
+
+
+def test_a_holder_writes_again_after_another_thread_has_ended_its_lost_lock(node):
+    kv = node.client()
+    lock = kv.lock("lock", TTL_S)
+    lock.acquire()
+    job = copy_context()
+    node.refusal = FENCE_LOST
+    with pytest.raises(LockLost):
+        Context().run(lock.release)
+    node.refusal = None
+    assert node.fence_of_put(kv) is None
+    with pytest.raises(LockLost):
+        job.run(kv.put, "k", "v")
+
+
+def test_a_coroutine_that_outlives_a_failed_twisted_block_stays_fenced(node, network):
+    network.serve(SERVER, always=node.respond_to_twisted)
+    kv = network.client(SERVER)
+    is_over = Deferred()
+
+    async def survive():
+        await is_over
+        await kv.put("survivor", "v")
+
+    async def hold():
+        with pytest.raises(KeyError):
+            async with kv.lock("lock", TTL_S):
+                survivor = Deferred.fromCoroutine(survive())
+                raise KeyError
+        is_over.callback(None)
+        await kv.put("after", "v")
+        with pytest.raises(LockLost):
+            await survivor
+
+    network.result(hold())
+    assert node.fences_by_key() == {"after": None}
+
+
+def overtake(node, write, *, progress=(), is_lost=False):
+    """Run a task's write, which is refused after the release has arrived, but before its response."""
+    is_sent, is_released, is_refused = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    def refusal(**fields):
+        return httpx.Response(412, json=FENCE_LOST | fields, headers={"Content-Type": "application/problem+json"})
+
+    async def respond(request):
+        if request.url.path == "/kv/lock":
+            is_released.set()
+            await is_refused.wait()
+            for _ in range(20):
+                await asyncio.sleep(0)
+            return refusal() if is_lost else node.respond(request)
+        if request.url.params.get("fence") == "lock:12":
+            is_sent.set()
+            await is_released.wait()
+            is_refused.set()
+            return refusal(**dict(progress))
+        node.requests.append(request)
+        return httpx.Response(200, json=DONE | {"deleted": 2, "written": 5, "revisions": [9]})
+
+    async def main():
+        kv = AsyncClient(SERVER, transport=httpx.MockTransport(respond))
+        with suppress(LockLost):
+            async with kv.lock("lock", TTL_S):
+                task = asyncio.create_task(write(kv))
+                await is_sent.wait()
+        return await task
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+def test_a_write_that_an_orderly_release_overtakes_is_sent_again_without_the_fence(node, write, caplog):
+    with suppress(InvalidResponse):  # DONE is not the response of every route.
+        overtake(node, write)
+    writes = [each for each in node.requests[1:] if each.method != "GET"]
+    assert [each.url.params.get("fence") for each in writes] == ["lock:12", None]
+    assert not caplog.records
+
+
+def test_it_is_not_sent_again_if_the_release_finds_the_lock_lost(node):
+    with pytest.raises(LockLost):
+        overtake(node, WRITES["put"], is_lost=True)
+    assert node.fences_by_key() == {}
+
+
+def test_it_is_not_sent_again_if_the_program_has_given_the_fence(node):
+    with pytest.raises(LockLost, match=r"^it is gone$"):
+        overtake(node, lambda kv: kv.put("k", "v", fence="lock:12"))
+
+
+def test_the_result_of_an_overtaken_delete_covers_both_tries(node):
+    done = overtake(node, WRITES["delete_prefix"], progress={"deleted": 10, "revisions": [7]})
+    assert (done.deleted, done.revisions) == (12, (7, 9))
+
+
+def test_an_overtaken_import_counts_each_key_once(node):
+    done = overtake(node, lambda kv: kv.import_detailed(b"{}"), progress={"written": 3, "revisions": [7]})
+    assert (done.written, done.revisions) == (5, (7, 9))
+
+
+STORES = {
+    "put": lambda kv, **options: kv.put("k", "v", **options),
+    "put with a lease": lambda kv, **options: kv.put("k", "v", lease=3, **options),
+    "add": lambda kv, **options: kv.add("k", **options),
+    "txn": lambda kv, **options: kv.txn(then=[{"get": {"key": "a"}}, {"put": {"key": "k", "value": "v"}}], **options),
+    "else": lambda kv, **options: kv.txn(otherwise=[{"add": {"key": "k"}}], **options),
+    "import": lambda kv, **options: kv.import_lines(b'{"key": "a"}\n\n[]\n{"key": "\\u006b"}', **options),
+}
+
+
+@pytest.mark.parametrize("store", STORES.values(), ids=STORES)
+def test_a_holder_cannot_store_a_value_under_the_name_of_its_lock(node, store):
+    kv = node.client()
+    with kv.lock("k", TTL_S) as lock, kv.lock("inner", TTL_S):
+        node.requests.clear()
+        for context, options in (
+            (copy_context(), {}),
+            (copy_context(), {"fence": False}),
+            (Context(), {"fence": lock}),
+            (Context(), {"fence": lock.fence}),
+        ):
+            with pytest.raises(ValueError, match="another name"):
+                context.run(store, kv, **options)
+        assert not node.requests
+        assert node.fence_of(store, node.at("other")) is None
+    assert node.fence_of(store, kv) is None
+
+
+def test_a_holder_may_change_the_value_of_its_lock_or_renew_it_by_hand(node):
+    kv = node.client()
+    with kv.lock("k", TTL_S):
+        assert node.fence_of(WRITES["put"], kv, keep="all") == "k:12"
+        with pytest.raises(ValueError, match="another name"):
+            kv.put("k", "v", ttl=5)
+    assert node.fence_of(WRITES["put"], kv, ttl=5, fence="k:3") == "k:3"
+
+
+def test_neither_can_a_job_store_a_value_under_the_name_of_its_lock(node, in_job):
+    in_job()
+    with pytest.raises(ValueError, match="another name"):
+        node.at("same", "u").put("job", "v", ttl=5)
+    node.at("other").put("job", "v")
+
+
+@pytest.mark.parametrize(
+    ("refusal", "is_named"),
+    [
+        (FENCE_LOST, True),
+        ({"status": 403, "code": "forbidden", "right": "read", "prefixes": ["k"]}, True),
+        ({"status": 403, "code": "forbidden", "right": "read", "prefixes": ["k"], "read_prefixes": ["j"]}, False),
+        ({"status": 403, "code": "forbidden", "right": "write", "prefixes": ["a"]}, False),
+    ],
+)
+def test_a_refusal_names_the_inherited_fence_that_has_caused_it(node, monkeypatch, refusal, is_named):
+    monkeypatch.setenv("CLOUDCTL_FENCE", "job:7")
+    node.refusal = refusal
+    with pytest.raises((LockLost, Unauthorized)) as raised:
+        node.client().put("k", "v")
+    assert ("'job:7' from CLOUDCTL_FENCE" in str(raised.value)) == is_named
 
 
 def test_a_twisted_block_fences_only_its_own_coroutine(node, network):

@@ -388,7 +388,7 @@ def test_a_subclass_of_str_is_sent_like_its_text(kv, node, name):
     def sent_with(name):
         node.requests.clear()
         with kv.lock(name, TTL_S) as lock, kv.lease(TTL_S, name=name):
-            kv.put(name, name, ttl=5, fence=lock, note=name)
+            kv.put(name, name, keep="all", fence=lock, note=name)
             kv.delete(name, fence=lock)
         urls = [request.url.copy_remove_param("timeout").copy_remove_param("ticket") for request in node.requests]
         return [(url.path, dict(url.params)) for url in urls]

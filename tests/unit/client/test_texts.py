@@ -9,7 +9,17 @@ import httpx
 import pytest
 
 import minicloud
-from minicloud import AddResult, AsyncClient, Client, DeleteResult, Item, MirrorSnapshot, Value, WatchEvent
+from minicloud import (
+    AddResult,
+    AsyncClient,
+    Client,
+    DeletePrefixResult,
+    DeleteResult,
+    Item,
+    MirrorSnapshot,
+    Value,
+    WatchEvent,
+)
 from minicloud.client.guards.misuse_warnings import warn_once
 from tests.support.clients import Synchronous, client_of
 from tests.support.scripted_servers import silence
@@ -97,10 +107,9 @@ def test_correct_comparisons_log_nothing(caplog):
     assert caplog.messages == []
 
 
-@pytest.mark.parametrize(("deleted", "warnings"), [(True, 0), (False, 1)])
-def test_testing_a_delete_that_has_found_nothing_is_logged_once(caplog, deleted, warnings):
-    assert all(DeleteResult(key, 1, deleted) for key in "ab")
-    assert caplog.text.count(".deleted") == warnings
+def test_the_result_of_a_delete_is_true_only_if_a_key_was_deleted():
+    assert [bool(DeleteResult("k", 1, deleted)) for deleted in (True, False)] == [True, False]
+    assert [bool(DeletePrefixResult("k/", 1, deleted)) for deleted in (2, 0)] == [True, False]
 
 
 def mirror_of(network, prefix, listed, later=()):
