@@ -48,11 +48,13 @@ class StreamingNode:
     def __init__(self, network):
         self.network = network
         self.cluster = "first"
+        self.started_at = -1000.0
         network.serve(A, always=self.respond)
 
     def respond(self, request):
         self.request = request
         request.setHeader("Minicloud-Cluster", self.cluster)
+        request.setHeader("Minicloud-Uptime-Ms", f"{1000 * (self.network.clock.seconds() - self.started_at):.0f}")
         request.write(b"retry: 1000\n\n")
         return silence(request)
 
@@ -260,6 +262,23 @@ def test_it_lists_the_keys_again_in_another_cluster_where_the_same_revision_mean
     assert (settings.is_stale, "initial" in network.seen[-1].uri) == (True, True)
     node.send(put("host", 1, value="other"), synced(2))
     assert (settings, settings.is_stale) == ({"host": b"other"}, False)
+
+
+@pytest.mark.parametrize(("started_s", "lists_again"), [(0.5, False), (1.5, True)])
+def test_it_lists_the_keys_again_if_its_node_has_started_since_it_was_last_current(
+    network, node, settings, started_s, lists_again
+):
+    """The heartbeat was sent after a second. It arrives late, as it does in a frozen program."""
+    node.started_at = network.clock.seconds() + started_s
+    network.advance(3)
+    node.send(timed_heartbeat(1, "2"))
+    node.reconnect()
+    assert ("initial" in network.seen[-1].uri) == lists_again
+    if lists_again:
+        node.send(put("host", 1, value="older"), synced(2))
+        assert settings == {"host": b"older"}
+        node.reconnect()
+        assert "initial" not in network.seen[-1].uri
 
 
 def test_after_a_new_listing_it_has_the_revision_of_the_listing_and_only_a_difference_ends_a_wait(

@@ -1,5 +1,7 @@
 """Real watches and mirrors on real nodes, in memory: they are current, or say that they are not."""
 
+import re
+
 import pytest
 from twisted.internet.defer import Deferred
 from twisted.web.client import Agent
@@ -126,6 +128,7 @@ def test_sync_brings_puts_and_deletes_although_the_stream_is_stuck(world, client
 
 
 def test_sync_needs_a_new_connection_only_after_a_write_elsewhere_and_never_makes_the_mirror_stale(world, client_of):
+    world.pass_time(1)  # A mirror lists again if it cannot tell that it began after its node.
     flags = result(world, client_of("leader").mirror("app/").start())
     watch = flags._feed().watch
     world.put("app/a")
@@ -237,6 +240,15 @@ def test_a_timed_heartbeat_comes_at_once_and_waits_for_the_changes_before_it(wor
 
 def test_a_stream_names_its_cluster(world, node):
     assert f"Minicloud-Cluster: {world.node().cluster_id}\r\n" in Watcher(world, node=node).head + "\r\n"
+
+
+def test_a_stream_says_how_long_its_node_has_been_running(world, node):
+    def uptime_ms():
+        return int(re.search(r"Minicloud-Uptime-Ms: (\d+)", Watcher(world, node=node).head)[1])
+
+    before_ms = uptime_ms()
+    world.pass_time(3)
+    assert uptime_ms() - before_ms == pytest.approx(3000, abs=100)
 
 
 # Many listings at once
