@@ -64,6 +64,7 @@ ELSEWHERE = {
     "gevent": "tests/shipped/guides/test_python_programs.py",
     "fastapi-service": "tests/shipped/guides/test_python_programs.py",
     "fastapi-leader": "tests/shipped/guides/test_python_programs.py",
+    "fastapi-lock": "tests/shipped/guides/test_python_programs.py",
     "fastapi-lease": "tests/shipped/guides/test_python_programs.py",
     "web-settings": "tests/shipped/guides/test_python_programs.py",
     "django": "tests/shipped/guides/test_python_programs.py",

@@ -9,15 +9,16 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextvars import Context
 from functools import partial
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
 from minicloud import Client
-from minicloud.client import Unavailable
+from minicloud.client import LockLost, Unavailable
 from tests.support.certificates import Authority
 from tests.support.cloudctl_cluster import CloudctlCluster
 from tests.support.cluster import HELD_TTL_S, NAMES, TIMEOUT_S, cluster_in, nodes_in, wait_for
@@ -106,6 +107,20 @@ def test_the_job_with_a_fence_writes_only_while_its_lock_is_held(cluster: Cloudc
     kv["report"] = b"from the next holder"
     assert "LockLost" in run_job(fence).stderr
     assert kv["report"] == b"from the next holder"
+
+
+@pytest.mark.thorough
+def test_the_route_with_a_lock_writes_only_while_that_lock_is_held(
+    cluster: CloudctlCluster, kv: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MINICLOUD_SERVER", cluster.servers)
+    program: dict[str, Any] = {}
+    exec(PROGRAMS["fastapi-lock"], program)
+    with program["kv"], pytest.raises(LockLost), contextmanager(program["stock_lock"])() as lock:
+        assert Context().run(program["order"], lock) == -1
+        kv.delete("locks/stock", fence=False)
+        Context().run(program["order"], lock)
+    assert kv["stock"] == b"-1"
 
 
 @pytest.mark.thorough
@@ -317,6 +332,7 @@ def test_threads_that_ask_at_once_share_one_instance_of_the_settings(cluster: Cl
 
 
 CALLBACK_THAT_CALLS_LIVE = """
+from contextvars import Context
 from functools import partialmethod
 from minicloud import Client
 from website import live

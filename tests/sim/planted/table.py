@@ -271,6 +271,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "stale_mirror_shows_its_listing": (0, "a mirror never goes back"),
     "watch_resumes_too_late": (2, "a watch has no gap or duplicate"),
     "client_drops_the_fence": (0, "a lost lock's fence fails"),
+    "failed_block_frees_its_tasks": (0, "a lost lock's fence fails"),
+    "overtaken_write_fails": (0, "work that outlives an orderly release goes on"),
     "routes_read_at_once": (3, "calls are linearizable"),
     "forwarding_drops_the_key": (0, "a write counts once"),
     "read_prefixes_are_written": (0, "a token works while it exists, and only within its prefixes"),

@@ -18,6 +18,20 @@ LOCK_WAIT_S = (0.0, 1.0, 5.0)
 LOOKS_A_TTL = 5
 """How often a holder asks whether it has lost its lock or lease."""
 
+FAILING_SHARE = 0.3
+"""Share of the locks' blocks that end with an exception."""
+
+OUTLIVING_S = (0.0, 0.0, 0.002, 0.5)
+"""When a task writes, counted from the end of its block. An early write races with the release."""
+
+
+class _OwnError(Exception):
+    pass
+
+
+class _Block:
+    has_ended_well = False
+
 
 def _is_fence_of(state: State, fence: str) -> bool:
     name, _, create_revision = fence.rpartition(":")
@@ -64,6 +78,7 @@ async def lock(program: Program) -> None:
     began = program.log.newest
     began_s = program.fleet.world.clock.rightNow
     fence = ""
+    block = _Block()
     try:
         async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=timeout_s) as held:
             program.fleet.world.counts["holder: lock"] += 1
@@ -71,10 +86,35 @@ async def lock(program: Program) -> None:
             await _put_with_fence(program, fence)
             await _hold(program, began, held, lambda state: _is_fence_of(state, fence), fence)
             await _put_with_fence(program, fence)
+            program.start(_outlive(program, block, fence))
+            if program.random.random() < FAILING_SHARE:
+                raise _OwnError
+            was_lost = held.is_lost
+        block.has_ended_well = not was_lost
+    except _OwnError:
+        pass
     except ClientError as error:
         check_error(program, error, began, began_s)
     if fence:
         await _put_with_fence(program, fence)
+
+
+async def _outlive(program: Program, block: _Block, fence: str) -> None:
+    """Write with the default fence, in a task that begins as the lock's block ends."""
+    await program.pause(program.random.choice(OUTLIVING_S))
+    key = program.key
+    value = program.new_value()
+    call = await program.write(
+        f"put {key} after the block of {fence}",
+        lambda note: program.kv.put(key, value, note=note),
+        refusals=(LockLost,),
+        extra_s=2 * program.host.timeout_s,  # It may wait for the release, and be sent again.
+    )
+    if isinstance(call.error, LockLost):
+        expect(call, block.has_ended_well, False, "work that outlives an orderly release goes on")
+    elif not call.has_failed:
+        is_allowed = block.has_ended_well or _is_fence_of(program.entry_of(call).before, fence)
+        expect(call, is_allowed, True, "a lost lock's fence fails")
 
 
 async def lock_alone(program: Program) -> None:
