@@ -254,7 +254,9 @@ def test_after_a_start_from_the_cache_that_is_a_warning(node: Node, kv: Client, 
     assert late.events() == ["started"]
 
 
-def test_the_health_is_asked_directly_and_only_until_a_process_has_passed(kv: Client, start: Start) -> None:
+def test_the_health_is_asked_directly_and_without_service_only_until_a_process_has_passed(
+    kv: Client, start: Start
+) -> None:
     statuses = [500, 204, 302, 404, 503, 200]
     requests = []
 

@@ -6,7 +6,7 @@ again, and they work in place: ``self.lifetime *= 60`` turns 120 into 7200.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from functools import lru_cache
@@ -106,6 +106,16 @@ def is_same(one: Any, other: Any, enclosing: frozenset[int] = frozenset()) -> bo
     if type(one) is not type(other) or parts.keys() != other_parts.keys():
         return False
     return all(is_same(part, other_parts[name], enclosing | {id(one)}) for name, part in parts.items())
+
+
+def is_same_at(path: Sequence[object], one: Any, other: Any) -> bool:
+    """Compare a part of two values. If either lacks it, compare the last parts on the way there."""
+    for name in path:
+        parts, other_parts = parts_of(one), parts_of(other)
+        if name not in parts or name not in other_parts:
+            break
+        one, other = parts[name], other_parts[name]
+    return is_same(one, other)
 
 
 # A second validation

@@ -12,7 +12,7 @@ from minicloud.client.settings.binding.fields import ModelField
 from minicloud.client.settings.binding.generated import Generated
 from minicloud.client.settings.binding.instances import Damage
 from minicloud.client.settings.binding.matching import Entry
-from minicloud.client.settings.binding.model_types import DeclaredType
+from minicloud.client.settings.binding.model_types import DeclaredType, Form
 
 SlotPath = tuple[object, ...]
 """Tells a slot from all others, in every conversion for the same model."""
@@ -144,6 +144,15 @@ class Slot:
         yield self
         for slot in self.inner.values():
             yield from slot.all_slots()
+
+    def paths_of_keys(self, names: tuple[object, ...] = ()) -> Iterator[tuple[str, tuple[object, ...]]]:
+        """Yield each key with the names that lead to a value which it sets, such as db and port."""
+        filled = {name: slot for name, slot in self.inner.items() if slot.entries}
+        if not filled or self.declared_type.form in (Form.LIST, Form.TUPLE):
+            yield from ((entry.key, names) for entry in self.entries)
+            return
+        for name, slot in filled.items():
+            yield from slot.paths_of_keys((*names, name))
 
     def all_faults(self) -> list[Fault]:
         """Return the faults of this slot, and of all slots in it."""

@@ -166,7 +166,7 @@ class Lock:
 
 class SimulatedClient:
     def __init__(self, process: CloudctlProcess) -> None:
-        self._transport = None
+        self._session = SimpleNamespace(transport=None)
         self._process = process
         self._store = process.store
 

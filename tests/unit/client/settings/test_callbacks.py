@@ -50,8 +50,9 @@ def test_the_record_warns_of_an_error_until_a_call_succeeds(program: Program) ->
     for password in ("hunter2", "hunter3"):
         program.write({"a/password": password})
         (record,) = program.records()
-        warning = f"on_change has raised ValueError for revision {record['revision']}"
-        assert (record["state"], record["warning"], record["reason"]) == ("current", warning, warning)
+        warning = f"on_change has raised ValueError for revision {record['newest_revision']}"
+        assert (record["state"], record["warning"]) == ("waiting", warning)
+        assert record["reason"] == f"on_change has not applied revision {record['newest_revision']}; {warning}"
     program.write({"a/port": "8o"})
     assert program.records()[0]["reason"] == f"'a/port': expected int (invalid); note: {warning}"
     program.write({"a/port": 2, "a/password": 7})
@@ -135,19 +136,22 @@ def test_a_change_counts_as_applied_only_when_its_call_has_returned(network: Net
     )
     started = network.start(live.start())
     network.pass_time(0.5)
-    assert program.records()[0]["applied_revision"] == 0
+    assert [(each["state"], each["applied_revision"]) for each in program.records()] == [("waiting", 0)]
     calls[1].callback(None)
     network.result(started)
     (first,) = program.records()
     assert first["applied_revision"] == first["revision"] > 0
 
     program.write({"a/port": 2})
-    assert program.records()[0]["applied_revision"] == first["revision"]
+    (hanging,) = program.records()
+    assert (first["state"], hanging["state"], hanging["has_failed"]) == ("current", "waiting", False)
+    assert hanging["applied_revision"] == hanging["revision"] == first["revision"]
     calls[2].errback(ValueError())
     assert program.records()[0]["applied_revision"] == first["revision"]
     program.write({"a/port": 3})
     calls[3].callback(None)
     (last,) = program.records()
+    assert last["state"] == "current"
     assert last["applied_revision"] == last["revision"] > first["revision"]
 
 
