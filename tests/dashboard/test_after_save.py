@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import json
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 import pytest_twisted
@@ -23,6 +28,7 @@ from tests.dashboard.support.services_page import (
     LONG_TTL_S,
     READ_FAILS,
     READ_HANGS,
+    ServicesPage,
     publish,
     record,
     record_key,
@@ -30,6 +36,9 @@ from tests.dashboard.support.services_page import (
     skip_time,
 )
 from tests.support.cluster import Node
+from tests.support.processes import CLOUDCTL, START_LIMIT_S
+from tests.support.processes import begin as begin_process
+from tests.support.threaded_server import Reply, ThreadedServer
 
 pytestmark = pytest.mark.takes_turns
 
@@ -47,7 +56,7 @@ NO_EFFECT = [
     "shop has read it, but reports no effect. "
     "It may have had this value, another prefix may override it, or on_change may still be running.",
 ]
-"""Also after the undo of a refused value: the program has never had other settings."""
+CURRENT_AGAIN = ["none", "shop is current again. It goes on with settings that it already had."]
 UNREAD = ["none", "The services cannot be read just now, so their state is unknown."]
 
 SETTLING_S = 6
@@ -169,7 +178,7 @@ async def test_a_refused_value_is_reported_and_undone_by_keyboard(node: Node, br
                 await page.press("Tab", SHIFT)
         await page.press("Enter")
         await keys.answer("yes")
-        await until_remarks(page, NO_EFFECT)
+        await until_remarks(page, CURRENT_AGAIN)
         await page.until_text("value-text", "8")
         assert stored(node, "shop/pool")["value"] == "8"
         assert await page.focused() == "edit"
@@ -201,7 +210,7 @@ async def test_a_folder_names_its_refused_and_unknown_keys(node: Node, browser: 
 
         await page.click("pair-undo")
         await table.keys.answer("yes")
-        await until_remarks(page, NO_EFFECT, element="folder-services")
+        await until_remarks(page, CURRENT_AGAIN, element="folder-services")
         await page.until("!document.getElementById('folder-rows').textContent.includes('colour')")
         assert await row_marks(page) == {}
         assert values_in(node, "shop/") == {"pool": "8", "host": "db-1"}
@@ -226,7 +235,7 @@ async def test_a_copy_and_a_rename_say_what_the_service_made_of_them(node: Node,
         assert await level_of(page, "pair-outcome") == "none", "“Copied” is not green"
         await page.click("pair-undo")
         await keys.answer("yes")
-        await until_remarks(page, NO_EFFECT, element="folder-services")
+        await until_remarks(page, CURRENT_AGAIN, element="folder-services")
         assert await level_of(page, "pair-outcome") == "none"
 
         keys = await begin(browser, node, "rename", "shop/pool")
@@ -257,7 +266,7 @@ async def test_a_version_that_is_put_back_is_refused_and_undone_by_keyboard(node
         assert await page.focused() == "key-undo"
         await page.press("Enter")
         await keys.answer("yes")
-        await until_remarks(page, NO_EFFECT)
+        await until_remarks(page, CURRENT_AGAIN)
         assert stored(node, "shop/pool")["value"] == "9"
         assert await page.focused() == "history-back"
 
@@ -275,7 +284,7 @@ async def test_deleting_a_folder_says_what_the_service_made_of_it(node: Node, br
 
         await page.click("undo-folder")
         await keys.answer("yes")
-        await until_remarks(page, NO_EFFECT, element="delete-services")
+        await until_remarks(page, CURRENT_AGAIN, element="delete-services")
         assert await level_of(page, "folder-message") == "none"
 
 
@@ -301,7 +310,7 @@ async def test_changes_says_what_the_service_made_of_an_undo(node: Node, browser
         await page.until("document.getElementById('question').open")
         assert await page.text("recent-services") == "", "the remarks disappear with their message"
         await keys.answer("yes")
-        await until_remarks(page, NO_EFFECT, element="recent-services")
+        await until_remarks(page, CURRENT_AGAIN, element="recent-services")
         assert await level_of(page, "recent-message") == "none"
 
 
@@ -428,7 +437,7 @@ async def test_an_error_in_on_change_is_amber_until_a_call_succeeds(node: Node, 
         revision = stored(node, "shop/pool")["revision"]
         warning = f"shop warns: on_change has raised ZeroDivisionError for revision {revision}"
         await until_remarks(keys.page, ["warn", warning])
-        await until_remarks(keys.page, applied(revision_in(await keys.edit("9"))))
+        await until_remarks(keys.page, applied(revision_in(await keys.edit("9")), service="shop is current again"))
 
 
 @pytest_twisted.ensureDeferred
@@ -562,3 +571,88 @@ async def test_in_a_low_window_the_value_shrinks_before_a_remark_is_cut(node: No
     await until_remarks(page, NO_EFFECT)
     remarks = "document.getElementById('key-remarks')"
     assert await page.evaluate(f"{remarks}.scrollHeight - {remarks}.clientHeight") == 0
+
+
+@pytest_twisted.ensureDeferred
+async def test_neither_view_is_green_while_on_change_hangs(node: Node, browser: Browser) -> None:
+    may_return = threading.Event()
+    with (
+        Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv,
+        kv.settings(Shop, "shop/", service="shop", on_change=lambda shop: shop.pool == 8 or may_return.wait(120)),
+    ):
+        keys = await open_pool(browser, node)
+        page, services = keys.page, ServicesPage(keys.page)
+        revision = revision_in(await keys.edit("9"))
+        await until_remarks(page, ["none", "Waiting for shop (0 of 1)… Instances: 1 waiting."])
+        await page.click("to-services")
+        await services.until_heads(["shop", "Not up to date", "0 of 1 current"])
+        await page.until_text("services-list", f"on_change has not applied revision {revision}")
+        may_return.set()
+        await services.until_heads(["shop", "Up to date", "1 of 1 current"])
+        await until_remarks(page, applied(revision))
+
+
+@contextmanager
+def running_instance(node: Node, folder: Path, *options: str) -> Iterator[None]:
+    program = [sys.executable, "-c", "import time; time.sleep(600)"]
+    run = ["run", "shop/", *options, "--service", "shop", "--rollback", "100ms", "--", *program]
+    messages = folder / "messages"
+    messages.touch()
+    instance = begin_process([*CLOUDCTL, "-s", node.address, *run], folder, messages, messages, AUTH_TOKEN=TOKEN)
+    try:
+        yield
+    finally:
+        instance.terminate()
+        instance.wait(START_LIMIT_S)
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_save_with_an_overridden_key_is_grey(node: Node, browser: Browser, tmp_path: Path) -> None:
+    apply(node, "staging/", {"pool": "7"})
+    with running_instance(node, tmp_path, "--override", "staging/"):
+        table = FolderPage(await open_keys(browser, node))
+        page = table.page
+        await page.click("to-services")
+        await ServicesPage(page).until_heads(["shop", "Up to date", "1 of 1 current, health not checked"])
+        await table.follow_link("shop/")
+        await page.click("folder-edit")
+        await table.change("pool", "9")
+        await table.change("host", "db-2")
+        await table.save()
+        await page.until_text("folder-services", "The change of “pool” has no effect on shop.")
+        assert await page.evaluate("document.querySelector('#folder-services [data-level=ok]')") is None
+
+
+@pytest_twisted.ensureDeferred
+async def test_both_views_follow_the_health_after_the_trial(node: Node, browser: Browser, tmp_path: Path) -> None:
+    statuses = [200]
+    with (
+        ThreadedServer(lambda _request: Reply(statuses[-1])) as server,
+        running_instance(node, tmp_path, "--health", server.url),
+    ):
+        keys = await open_keys(browser, node)
+        page, services = keys.page, ServicesPage(keys.page)
+        await page.click("to-services")
+        await services.until_heads(["shop", "Up to date", "1 of 1 current"])
+        await keys.select("shop/pool")
+        green = ["ok", f"shop: 1 of 1 instances have started with revision {revision_in(await keys.edit('9'))}."]
+        await until_remarks(page, green)
+
+        statuses.append(503)
+        await page.click("to-services")
+        await services.until_heads(["shop", "Unhealthy", "0 of 1 current"])
+        reason = "the program is not healthy (HTTP status 503)"
+        await until_remarks(page, ["bad", f"shop reports “unhealthy” (1 of 1). {reason}"])
+        statuses.append(200)
+        await services.until_heads(["shop", "Up to date", "1 of 1 current"])
+        await until_remarks(page, green)
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_instance_that_was_silent_before_is_not_held_against_a_save(node: Node, browser: Browser) -> None:
+    keys = await open_pool(browser, node)
+    publish(node, "shop", "a", OLD)
+    publish(node, "shop", "b", OLD, ttl_s=44)
+    revision = revision_in(await keys.edit("9"))
+    await confirm(keys.page, node, revision)
+    await until_remarks(keys.page, ["none", "shop: b was already silent before your change."], applied(revision))

@@ -33,6 +33,8 @@ STARTING = {"state": InstanceState.STARTING}
 ON_TRIAL = {"state": InstanceState.ON_TRIAL}
 WAITING = {"state": InstanceState.WAITING}
 DOWN = {"state": InstanceState.DOWN, "reason": "status 1", "has_ended": True}
+UNHEALTHY = {"state": InstanceState.UNHEALTHY, "reason": "no response"}
+POOL_IS_IDLE = {"ineffective_keys": ("shop/pool", "shop/port")}
 REFUSED = {"state": InstanceState.REFUSED, "has_failed": True, "reason": "'shop/pool' is wrong"}
 BLAMES_POOL = REFUSED | {"refused_keys": ("shop/pool",), "refused_reasons": ("expected int",)}
 BLAMES_PORT = BLAMES_POOL | {"refused_keys": ("shop/port",)}
@@ -47,7 +49,10 @@ WARNS = "warn: shop warns: 'shop/pool' is odd"
 WAITS = "none: Waiting for shop (0 of 1)…"
 DEAD = "bad: shop: 1 of 1 instances stopped reporting."
 REPLACED = "warn: shop: 1 of 1 instances stopped reporting. Started since: 1."
-NO_EFFECT = "none: shop has read it, but reports no effect."
+NO_EFFECT = "none: shop has read it, but reports no effect"
+MAYBE = "It may have had this value, another prefix may override it, or on_change may still be running."
+OVERRIDDEN = "A later prefix may override it, or the program had this value, or prefers its own."
+AGAIN = "none: shop is current again. It goes on with settings that it already had."
 
 
 def item(service: str, instance: str, expires_in_s: int = 55, **fields: Any) -> dict[str, Any]:
@@ -93,11 +98,7 @@ OUTCOMES = {
     "applied by one so far": Outcome(TWO, {10: shop(a=CURRENT, b=OLD)}, ["none: Waiting for shop (1 of 2)…"], []),
     "reported too soon after the save": Outcome(ONE, {9: shop(a=CURRENT)}, [WAITS]),
     "reported too soon, and the TTL has stood still": Outcome(ONE, dict.fromkeys((6, 12), shop(a=CURRENT)), [WAITS]),
-    "no effect": Outcome(
-        ONE,
-        {10: shop(a=UNAFFECTED)},
-        [f"{NO_EFFECT} It may have had this value, another prefix may override it, or on_change may still be running."],
-    ),
+    "no effect, from a program that names no keys": Outcome(ONE, {10: shop(a=UNAFFECTED)}, [f"{NO_EFFECT}. {MAYBE}"]),
     "a later change": Outcome(
         ONE,
         {10: shop(a=CURRENT | {"newest_revision": 60, "checked_revision": 60})},
@@ -158,7 +159,7 @@ OUTCOMES = {
     "ignored by some": Outcome(
         THREE,
         {10: shop(a=IGNORES_POOL, b=CURRENT, c=CURRENT)},
-        [f"warn: {IGNORES} (1 of 3).", "none: Waiting for shop (2 of 3)…"],
+        [f"warn: {IGNORES} (1 of 3).", f"{NO_EFFECT} (1 of 3). {MAYBE}"],
         [f"warn: {IGNORES} (1 of 3)."],
     ),
     "taken by another service": Outcome(
@@ -181,7 +182,7 @@ OUTCOMES = {
     "an earlier warning of another key": Outcome(
         shop(a=OLD | HINTS_AT_OTHER),
         {10: shop(a=CURRENT | HINTS_AT_OTHER)},
-        ["warn: shop warns: 'shop/pool_size' is odd"],
+        ["none: shop already warned before your change: 'shop/pool_size' is odd", applied(1)],
         [],
     ),
     "a hint at a key with a backslash": Outcome(
@@ -196,9 +197,8 @@ OUTCOMES = {
     ),
     "killed": Outcome(ONE, {10: shop(a=CURRENT), 21: shop(a=CURRENT | SILENT)}, [DEAD]),
     "cut off for a while": Outcome(ONE, {31: shop(a=SILENT), 40: shop(a=CURRENT)}, [applied(1)]),
-    "ended before the save": Outcome(shop(a=OLD, b=STOPPED, c=OLD | DOWN), {60: shop(a=CURRENT)}, [applied(1)]),
-    "silent before the save": Outcome(
-        shop(a=OLD, b=OLD | SILENT), {60: shop(a=CURRENT)}, ["warn: shop: 1 of 2 instances stopped reporting."]
+    "ended before the save": Outcome(
+        shop(a=OLD, b=STOPPED, c=OLD | DOWN), {60: shop(a=CURRENT)}, [applied(1, "shop is current again")]
     ),
     "restarting is no stop": Outcome(
         THREE,
@@ -216,6 +216,63 @@ OUTCOMES = {
     ),
     "a service that starts later": Outcome([], {10: shop(a=CURRENT)}, []),
     "a service that starts later, and refuses": Outcome([], {10: shop(a=BLAMES_POOL)}, [REFUSES]),
+    "a further instance hangs": Outcome(
+        ONE, {10: shop(a=CURRENT, b=WAITING)}, ["none: Waiting for shop (1 of 2)… Instances: 1 waiting."]
+    ),
+    "a service that starts later, and hangs": Outcome(
+        [item("blog", "a", **OLD)],
+        {10: [BLOG, *shop(a=WAITING)]},
+        [applied(1, "blog", level="none"), f"{WAITS} Instances: 1 waiting."],
+    ),
+    # Keys without an effect
+    "overridden": Outcome(
+        ONE, {10: shop(a=UNAFFECTED | POOL_IS_IDLE)}, [f"none: This change has no effect on shop. {OVERRIDDEN}"]
+    ),
+    "one of two keys is overridden on one instance": Outcome(
+        TWO,
+        {10: shop(a=CURRENT | POOL_IS_IDLE, b=CURRENT)},
+        [f"none: The change of “pool” has no effect on shop (1 of 2). {OVERRIDDEN}"],
+        save={"keys": ["shop/host", "shop/pool"], "folder": "shop/"},
+    ),
+    "a key of another save was overridden": Outcome(
+        ONE, {10: shop(a=CURRENT | POOL_IS_IDLE)}, [applied(1)], save={"keys": ["shop/host"]}
+    ),
+    # Health
+    "unhealthy after the trial": Outcome(
+        ONE,
+        {10: shop(a=CURRENT), 30: shop(a=CURRENT | UNHEALTHY)},
+        ["bad: shop reports “unhealthy” (1 of 1). no response"],
+    ),
+    "healthy again": Outcome(ONE, {10: shop(a=CURRENT | UNHEALTHY), 30: shop(a=CURRENT)}, [applied(1)]),
+    "no health check": Outcome(
+        ONE,
+        {10: shop(a=CURRENT | {"newest_id": "50:1", "lacks_health_check": True})},
+        ["ok: shop: 1 of 1 instances have started with revision 50. Without --health, no more is known."],
+    ),
+    # What was so before the save
+    "silent before": Outcome(
+        shop(a=OLD, b=OLD | SILENT),
+        {10: shop(a=CURRENT, b=OLD | SILENT), 60: shop(a=CURRENT)},
+        ["none: shop: b was already silent before your change.", applied(1)],
+    ),
+    "all were silent before": Outcome(
+        shop(a=OLD | SILENT, b=OLD | SILENT),
+        {10: shop(a=OLD | SILENT)},
+        ["none: shop: a and b were already silent before your change."],
+    ),
+    "silent before, and back": Outcome(shop(a=OLD, b=OLD | SILENT), {10: shop(a=CURRENT, b=CURRENT)}, [applied(2)]),
+    "unhealthy before": Outcome(
+        shop(a=OLD | UNHEALTHY),
+        {10: shop(a=UNHEALTHY)},
+        ["bad: shop reports “unhealthy” (1 of 1), as it did before your change. no response"],
+    ),
+    "repaired by going back": Outcome(shop(a=OLD | FAILED), {10: shop(a=UNAFFECTED)}, [AGAIN]),
+    "repaired by a new value": Outcome(
+        shop(a=OLD | FAILED), {10: shop(a=CURRENT)}, [applied(1, "shop is current again")]
+    ),
+    "repaired, and started again": Outcome(
+        shop(a=OLD | DOWN), {1: [], 10: shop(b=CURRENT)}, ["none: shop is current again."]
+    ),
     # A failure, and then a stop
     "refused, and stopped": Outcome(ONE, {1: shop(a=BLAMES_POOL), 5: []}, [REFUSES, DEAD]),
     "refused, and killed": Outcome(
@@ -260,6 +317,7 @@ FLAWS = [
     {"newest_revision": SAVED_AT + 1, "checked_revision": SAVED_AT + 1},
     OLD,
     RAISED,
+    POOL_IS_IDLE,
     BLAMES_POOL,
     DOWN,
     {"prefixes": ("other/",)},
@@ -283,7 +341,8 @@ def is_evidence(listed: dict[str, Any] | None, now_s: int, wait_s: int) -> bool:
     fields, age_s = json.loads(listed["value"]), 60 - int(listed["expires_in"].rstrip("s"))
     has_applied = fields["applied_revision"] == SAVED_AT <= fields["checked_revision"]
     is_in_time = age_s + wait_s < 15 and now_s - age_s >= 5
-    return fields["state"] == "current" and not fields["warning"] and has_applied and is_in_time
+    has_flaw = fields["warning"] or fields["ineffective_keys"]
+    return fields["state"] == "current" and not has_flaw and has_applied and is_in_time
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -295,7 +354,7 @@ async def test_random_records_are_never_green_without_all_the_evidence(
     histories = []
     for _ in range(500):
         roll = rng.sample(INSTANCES, rng.randrange(4))
-        before = [item(*instance, expires_in_s=rng.randrange(1, 61), **OLD) for instance in roll]
+        before = [item(*instance, expires_in_s=rng.randrange(46, 61), **OLD) for instance in roll]
         later = [instance for instance in INSTANCES if instance not in roll and rng.random() < 0.2]
         times = sorted(rng.sample([*range(20), 60, 121, 999], 4))
         wait_s = rng.choice([0, 0, 4, 8])  # From each read until the page draws its verdict.
