@@ -259,3 +259,31 @@ async def test_a_space_after_a_folder_is_removed_and_one_before_its_slash_is_mar
     for typed, shown in (("spare ", "spare/host"), ("spare/\u00a0", "spare/host"), ("spare /", "spareU+0020/host")):
         await preview(keys, typed)
         assert shown in await keys.page.text("pair-changes"), typed
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_key_that_expires_on_one_side_is_shown_as_that(node: Node, browser: Browser) -> None:
+    for key in ("shop/banner", "shop/pool", "shop/session"):
+        send(node, "PUT", f"/kv/{key}?ttl=1h", b"10")
+    keys = await open_keys(browser, node)
+    await compare(keys)
+    await keys.message("0 keys equal, 1 different, 1 only in shop/, 2 expiring in shop/.", "pair-message")
+    assert (await keys.page.text("pair-changes")).count("This key is expiring in shop/, so it cannot be copied.") == 2
+    assert await keys.page.evaluate(f"{TICKS}.map({NAME_OF_TICK})") == ["host", "legacy"]
+
+
+@pytest.mark.parametrize("refused", ["preview", "write"])
+@pytest_twisted.ensureDeferred
+async def test_after_a_refusal_back_leads_to_the_same_ticks(node: Node, browser: Browser, refused: str) -> None:
+    keys = await open_keys(browser, node)
+    page = keys.page
+    page.expect_errors("status of 409")
+    await compare(keys)
+    await tick(page, "banner", "host")
+    if refused == "write":
+        await press(page, "Copy 2 keys to “shop/”…", "Preview: ")
+    send(node, "PUT", "/kv/shop/host?ttl=1h", b"for now")
+    await page.click_on(button("Copy 2 keys" if refused == "write" else "Copy 2 keys to “shop/”…"))
+    await page.until("document.getElementById('pair-message').dataset.level === 'bad'")
+    await press(page, "Back", "1 expiring in shop/")
+    assert await ticked(page) == ["banner", "host"]
