@@ -29,7 +29,7 @@ export function startHistory({ onBack, onWritten }) {
   onClick("put-back", async () => {
     const own = key;
     const say = (level, text) => own === key && !$("history").hidden && showAtValue(level, text);
-    const written = await putBack(own, chosen.revision, say);
+    const written = await putBack(own, chosen, say);
     if (!written) return;
     onWritten(own, written.revision);
     if (own !== key || $("history").hidden) return;

@@ -29,10 +29,15 @@ async function readHistoryRule(item) {
   if (item === shown && !$("editor").hidden && $("editor-key").hidden) showWarning($("editor-warning"), item);
 }
 
+/** Returns a key's item of /locks, or undefined if it has none. */
+export async function queueOf(key) {
+  const [first] = (await listLocks({ prefix: key, limit: 1, stale: true })).locks;
+  return first?.key === key ? first : undefined;
+}
+
 async function readQueue(item) {
   try {
-    const [first] = (await listLocks({ prefix: item.key, limit: 1, stale: true })).locks;
-    item.queue = first?.key === item.key ? first : undefined;
+    item.queue = await queueOf(item.key);
   } catch (error) {
     if (!isRequestError(error)) throw error;
   }

@@ -8,6 +8,7 @@ import pytest
 import pytest_twisted
 
 from tests.dashboard.support.browser import Browser, Page
+from tests.dashboard.support.keys_page import KeysPage
 from tests.dashboard.support.real_node import (
     MARKUP,
     TOKEN,
@@ -219,3 +220,47 @@ async def test_a_report_below_a_lock_is_an_ordinary_key(browser: Browser, node: 
         await keys.page.until_text(part, report)
     await keys.click_row("lock")
     await keys.page.until_text("ties", "held by “web2”")
+
+
+async def press_put_back(browser: Browser, node: Node, key: str) -> KeysPage:
+    keys = await open_view(browser, node, f"keys/{key}")
+    keys.page.expect_errors("status of 409")
+    await keys.page.click("to-history")
+    await choose_version(keys.page, 1)
+    await keys.page.click("put-back")
+    return keys
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_version_is_put_back_over_a_ttl_unless_the_key_changes_meanwhile(browser: Browser, node: Node) -> None:
+    send(node, "PUT", "/kv/level", b"info")
+    send(node, "PUT", "/kv/level?ttl=1h", b"debug")
+    keys = await press_put_back(browser, node, "level")
+    page = keys.page
+    await until_diff(page, "question-diff", "debug", "info")
+    assert "becomes permanent" in await page.text("question-warning")
+    send(node, "PUT", "/kv/level?ttl=1h", b"trace")
+    page.expect_errors("status of 412")
+    await keys.answer("yes")
+    await keys.message("Nothing was written")
+    assert stored(node, "level")["value"] == "trace"
+
+    await page.click("put-back")
+    await until_diff(page, "question-diff", "trace", "info")
+    await keys.answer("yes")
+    await keys.message("Put back at revision")
+    assert [stored(node, "level")[field] for field in ("value", "expires_in")] == ["info", None]
+
+
+@pytest.mark.parametrize("key", ["leased", "locked"])
+@pytest_twisted.ensureDeferred
+async def test_no_version_is_put_back_over_a_lease_or_a_lock(browser: Browser, node: Node, key: str) -> None:
+    send(node, "PUT", f"/kv/{key}", b"earlier")
+    if key == "leased":
+        send(node, "PUT", f"/kv/leased?lease={send(node, 'POST', '/leases?ttl=1h')['id']}", b"holder")
+    else:
+        send(node, "DELETE", "/kv/locked")
+        send(node, "POST", "/locks/locked?ttl=1h", b"holder")
+    keys = await press_put_back(browser, node, key)
+    await keys.page.until("document.getElementById('value-message').dataset.level === 'bad'")
+    assert stored(node, key)["value"] == "holder"
