@@ -31,12 +31,12 @@ export function readsAsMuch(rights) {
  * Loads the page again with another token. Only this is sure to end every stream, and to remove
  * all that the old token has read.
  * @param {string} text
- * @param {Rights | null} rights Null if they are unknown.
+ * @param {Rights} rights
  */
 export function reloadWith(text, rights) {
   // The link may name a key that only the old token may see.
   const [view] = location.hash.split("/");
-  if (rights === null || !reaches(rights, linkedKey() ?? "")) history.replaceState(null, "", view);
+  if (!reaches(rights, linkedKey() ?? "")) history.replaceState(null, "", view);
   token.setForNextLoad(text);
   location.reload();
 }

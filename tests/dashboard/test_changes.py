@@ -284,11 +284,8 @@ async def test_a_button_appears_for_new_changes_that_the_log_would_list(browser:
 @pytest_twisted.ensureDeferred
 async def test_the_header_names_the_token(browser: Browser, node: Node) -> None:
     keys = await open_view(browser, node, "cluster", new_token(node, name="deploy"))
-    keys.page.expect_errors(UNAUTHORIZED)
     await keys.page.until_text("token-state", "deploy")
-    await keys.switch_token("wrong")
-    await keys.page.until_text("token-state", "(rejected)")
-    await keys.enter_token(TOKEN)
+    await keys.switch_token(TOKEN)
     await keys.page.until_text("token-state", "(admin)")
 
 

@@ -215,3 +215,14 @@ async def test_a_limited_token_is_told_what_it_misses_and_that_it_was_revoked(br
     await keys.click("refresh", "The node rejected this token: it was revoked, or has expired.", "tree-message")
     await page.until_text("token-state", "(rejected)")
     assert not await keys.is_visible("keys-scope")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_mistyped_token_does_not_replace_one_that_works(browser: Browser, node: Node) -> None:
+    keys = await open_as(browser, node, "shop%2Fhost")
+    keys.page.expect_errors(UNAUTHORIZED)
+    await keys.enter_token(TOKEN[:-1])
+    await keys.page.until_text("token-hint", "The page keeps its earlier token.")
+    assert (await keys.page.text("token-state"), await keys.page.focused()) == ("(admin)", "token")
+    await keys.page.press("Escape")
+    await keys.edit("still allowed")

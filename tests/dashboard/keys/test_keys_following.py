@@ -7,6 +7,7 @@ import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.task import deferLater
 
+from minicloud.common.durations import MAX_TTL_S
 from tests.dashboard.support.browser import GONE, Browser
 from tests.dashboard.support.cluster_page import LIVE, hide
 from tests.dashboard.support.fake_nodes import FakeNodes
@@ -258,6 +259,9 @@ async def test_a_new_key_can_expire(browser: Browser, nodes: FakeNodes) -> None:
     assert await keys.page.focused() == "ttl"
     await keys.choose_expiry("after", "1h30M")
     await keys.click("save", "Write m for minutes, or 30d for a month.")
+    for time in ("1000000001h", "9" * 400):
+        await keys.choose_expiry("after", time)
+        await keys.click("save", f"That time is too long: the limit is {MAX_TTL_S / 3600:,.0f} hours.")
     await keys.choose_expiry("after", "1d5m30S")
     await keys.click("save", "Created")
     assert nodes.record("session").ttl_ms == 86_730_000

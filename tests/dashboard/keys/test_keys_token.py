@@ -314,6 +314,6 @@ async def test_after_a_wrong_token_the_focus_returns_to_its_field(browser: Brows
     keys, requests = await open_with_expired_token(browser, read_protected)
     await keys.click("refresh", "The node rejected this token", "tree-message")
     await requests.until_finished()
-    await keys.switch_token("wrong")
-    await keys.page.until_text("sign-in", "The node rejected this token")
+    await keys.enter_token("wrong")
+    await keys.page.until_text("token-hint", "The node rejected this token")
     assert await keys.page.focused() == "token"
