@@ -2,9 +2,11 @@
 
 from urllib.parse import quote
 
+import pytest
 import pytest_twisted
 
 from tests.dashboard.support.browser import Browser
+from tests.dashboard.support.held_responses import Requests
 from tests.dashboard.support.injections import MARKER, TEXTS
 from tests.dashboard.support.keys_page import KeysPage
 from tests.dashboard.support.real_cluster import dashboard_url
@@ -85,3 +87,45 @@ async def test_unsaved_text_can_be_saved_after_the_leader_died(browser: Browser,
     assert cluster.leader() != leader
     await keys.click("save", "Created at revision")
     assert get(cluster, survivor, "k") == b"typed before the leader died"
+
+
+@pytest.mark.parametrize("is_committed", [False, True], ids=["before the commit", "after the commit"])
+@pytest_twisted.ensureDeferred
+async def test_a_fail_over_during_a_save_ends_in_one_write_and_a_true_message(
+    browser: Browser, cluster: Cluster, is_committed: bool
+) -> None:
+    leader = cluster.leader()
+    survivor = cluster.others(leader)[0]
+    put(cluster, "k", b"old")
+    keys = await KeysPage.open_at(browser, dashboard_url(cluster, survivor, "keys").removesuffix("#keys"), "k")
+    page = keys.page
+    await keys.begin_edit("new")
+    requests = await Requests.intercept(keys)
+    if is_committed:
+        await requests.hold("method === 'PUT'")
+        await requests.replace("method === 'PUT' ? new Response('', {status: 502}) : null")
+        await page.click("save")
+        await requests.until_held()
+    else:
+        cluster.freeze(leader)
+        await page.click("save")
+        await page.until("requests.sent.some((one) => one.startsWith('PUT'))")
+    cluster.kill(leader)
+    assert cluster.leader() != leader
+    await requests.release()
+    await requests.replace("null")
+
+    await page.until("document.getElementById('key-panel').ariaBusy === 'false'")
+    message = await page.text("value-message")
+    if not message.startswith("Saved at revision"):
+        page.expect_errors("status of (412|5..)")
+        assert await keys.editor_text() == "new"
+        assert "may have taken effect" in message or get(cluster, survivor, "k") == b"old", message
+        await page.click("save")
+        await keys.wait_for("value-view")
+        message = await page.text("value-message")
+    item = cluster.members[survivor].json("/kv/k?format=json")
+    assert (item["value"], item["version"]) == ("new", 2)
+    assert message in [
+        f"{start} at revision {item['revision']}." for start in ("Saved", "This value is already stored,")
+    ]
