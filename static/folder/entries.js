@@ -1,6 +1,6 @@
 // What the user has entered in a row of a folder's table, and what saving that row would do.
 
-import { bytesOf } from "../api.js";
+import { bytesOf, listValues } from "../api.js";
 import { breakage } from "../keys/json.js";
 
 /**
@@ -88,6 +88,16 @@ export function breaksJson(entry) {
 export function tieOf(item) {
   if (item?.lock) return "lock";
   return item?.lease || item?.expires_in ? "expires" : "";
+}
+
+/**
+ * Returns a key with its whole value. Never reads stale data, which could lack the user's earlier attempt.
+ * @param {string} key
+ * @returns {Promise<Item | null>}
+ */
+export async function readItem(key) {
+  const [first] = (await listValues({ prefix: key, stale: false, limit: 1 })).items;
+  return first?.key === key ? first : null;
 }
 
 /**

@@ -192,3 +192,14 @@ async def test_a_paste_knows_the_keys_beyond_the_table(node: Node, browser: Brow
     await table.keys.message("Pasted: 1 new, 3 changed, 1 unchanged.", "folder-problem")
     await table.save("Saved 4 keys")
     assert values_in(node, "shop/db/") == {"host": "db2", "port": "1"}
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_long_value_that_is_already_stored_is_unchanged(node: Node, browser: Browser) -> None:
+    apply(node, "shop/", {"SAME": "ü" * 600, "OTHER": "x" * 1200})
+    table = await edit_shop(browser, node)
+    await table.page.click("folder-add")
+    await paste(table.page, f"SAME={'ü' * 600}\nOTHER={'y' * 1200}\n")
+    await table.keys.message("Pasted: 1 changed, 1 unchanged.", "folder-problem")
+    await table.save("Saved 1 key")
+    assert values_in(node, "shop/") == {"SAME": "ü" * 600, "OTHER": "y" * 1200}

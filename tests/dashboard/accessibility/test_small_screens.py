@@ -41,7 +41,7 @@ async def test_a_key_stays_in_its_panel(browser: Browser, nodes: FakeNodes, widt
     await keys.answer("yes")  # It is no longer JSON.
     await keys.message("Not saved")
     assert await overflowing(keys, "#key-panel") == []
-    await keys.click("use-theirs", "Your changes")
+    await keys.use_theirs()
     assert await overflowing(keys, "#key-panel") == []
     assert await keys.page.evaluate("document.documentElement.scrollWidth") <= width
 

@@ -404,11 +404,16 @@ async def test_conflicts_show_both_values_and_keep_the_text(node: Node, browser:
     assert values(node) == theirs
     assert await table.fields() == ["my db/host", "my db/port", "my level", "new", "my new"]
     await assert_readable(page, "Changed meanwhile", "Deleted meanwhile", "Keep mine")
-    for choice in ("Keep mine: db/host", "Use theirs: db/port", "Keep mine: level", "Use theirs: password"):
+    for answer in ("no", "yes"):
+        assert "my db/port" in await table.fields()
+        await table.press("Use theirs: db/port")
+        await table.keys.answer(answer)
+    for choice in ("Keep mine: db/host", "Keep mine: level", "Use theirs: password"):
         await table.press(choice)
     assert await page.evaluate("document.activeElement.ariaLabel") == "Conflict in new"
     await page.press("Tab")
     await page.press("Enter")
+    await table.keys.answer("yes")
     await table.save("Saved 2 keys")
     assert values(node) == theirs | {"db/host": "my db/host", "level": "my level"}
     assert send(node, "GET", "/history/shop/level")["versions"][0]["note"] == "my note"

@@ -250,7 +250,10 @@ async def test_a_conflict_can_be_resolved_with_their_value(browser: Browser, nod
     keys.page.expect_errors(CONFLICT)
     await keys.edit("mine", "Not saved")
     nodes.put("note", b"theirs, corrected", 91)
-    await keys.click("use-theirs", "Your changes were discarded")
+    await keys.page.click("use-theirs")
+    await keys.answer("no")
+    assert (await keys.is_visible("conflict"), await keys.editor_text()) == (True, "mine")
+    await keys.use_theirs()
     await keys.page.until("document.getElementById('value-text').textContent === 'theirs, corrected'")
     assert await keys.page.text("meta-revision") == "91"
     assert nodes.record("note").value == b"theirs, corrected"
@@ -292,7 +295,7 @@ async def test_a_deletion_by_another_client_can_be_accepted(browser: Browser, no
     nodes.delete("note")
     keys.page.expect_errors(CONFLICT, MISSING)
     await keys.click("save", "Not saved")
-    await keys.page.click("use-theirs")
+    await keys.use_theirs()
     await keys.wait_for("no-value")
     assert await keys.names() == []
 

@@ -193,6 +193,13 @@ class KeysPage:
         await self.page.until("document.getElementById('question').open")
         await self.page.click(f"answer-{answer}")
 
+    async def use_theirs(self) -> None:
+        """Settle the editor's conflict by discarding the typed text."""
+        await self.page.click("use-theirs")
+        await self.page.evaluate("document.getElementById('value-message').textContent = ''")
+        await self.answer("yes")
+        await self.message("Your changes were discarded")
+
     async def exact_text(self, element: str) -> str:
         """Return the original text of an element that shows invisible characters by their code points."""
         return await self.page.evaluate(f"({EXACT})(document.getElementById('{element}'))")

@@ -79,7 +79,7 @@ async def test_resolving_a_conflict_does_not_change_the_number_of_keys(browser: 
     keys, requests = await open_tree(browser, nodes)
     keys.page.expect_errors(CONFLICT, MISSING)
     await keys.create("f/theirs", "mine", "Not saved")
-    await keys.click("use-theirs", "Your changes")
+    await keys.use_theirs()
     await requests.until_finished()
     assert await keys.page.evaluate(COUNT) == "1 key"
     assert await keys.rows() == [["1", "f/", "1 key"]]
@@ -88,7 +88,7 @@ async def test_resolving_a_conflict_does_not_change_the_number_of_keys(browser: 
     await keys.click("save", "Not saved")
     nodes.delete("f/gone")
     await keys.click("overwrite", "Not saved")
-    await keys.click("use-theirs", "Your changes")
+    await keys.use_theirs()
     await requests.until_finished()
     assert await keys.page.evaluate(COUNT) == "1 key"
     assert await keys.rows() == [["1", "f/", "1 key"]]
