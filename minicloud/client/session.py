@@ -2,23 +2,63 @@
 
 from __future__ import annotations
 
+import logging
+import re
 from collections.abc import Coroutine
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import parse_qsl
 
-from attrs import evolve, field, frozen
+from attrs import define, evolve, field, frozen
 
 from minicloud.client import responses
 from minicloud.client.arguments import checked_timeout
 from minicloud.client.fences import DefaultFences
 from minicloud.client.requests import ClientRequest
 from minicloud.client.routing.router import Router
-from minicloud.client.stale_reads import StaleReads
 from minicloud.client.transports.interface import NodeResponse, Transport
 
 if TYPE_CHECKING:
     from minicloud.client.call_queue import CallQueues
+
+_STALE_FLAG = re.compile(r"[?&]stale(?:&|$)")
+
+_log = logging.getLogger("minicloud")
+
+
+@define
+class StaleReads:
+    """Tracks which servers have given this client stale reads that may be incomplete.
+
+    A *stale read* is served from the node's own data, without asking the leader. After a crash, a
+    node cannot tell which entries of its log are committed until it hears from a leader. So its
+    values and its backups may be older than those that it served before.
+    """
+
+    restarted_servers: set[str] = field(factory=set)
+    """The servers that have answered without having heard from a leader."""
+    logs: bool = True
+    """Whether to log a warning, once for each such server.
+
+    ``cloudctl`` turns this off, and prints its own warning.
+    """
+
+    def check(self, request: ClientRequest, response: NodeResponse) -> None:
+        """Warn if this is a stale read from a node without leader contact.
+
+        In that case, also record the server.
+        """
+        if response.status >= 400 or not _STALE_FLAG.search(request.target):
+            return
+        if response.header("Minicloud-Last-Contact-Ms") or response.server in self.restarted_servers:
+            return
+        self.restarted_servers.add(response.server)
+        if self.logs:
+            _log.warning(
+                "Stale reads from %s may lack keys and changes: "
+                "that node has not heard from a leader since it started.",
+                response.server,
+            )
 
 
 @frozen(eq=False)

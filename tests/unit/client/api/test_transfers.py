@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.backups.format import EXPORT_END_LINE
 from minicloud.client import Client, ErrorResponse, OutcomeUnknown, Unavailable
-from minicloud.client.api import import_parts
+from minicloud.client.api import transfers
 from minicloud.client.requests import ClientRequest
 from tests.support.scripted_servers import NO_LEADER, Network, document, raw, silence
 
@@ -25,7 +25,7 @@ def lines(count: int) -> bytes:
 
 @pytest.fixture
 def two_lines_per_part(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(import_parts, "MAX_PART_BYTES", 2 * len(LINE) + 1)
+    monkeypatch.setattr(transfers, "MAX_PART_BYTES", 2 * len(LINE) + 1)
 
 
 @pytest.mark.parametrize("given", [LINE, bytearray(LINE), memoryview(LINE), LINE.decode()])
@@ -77,7 +77,7 @@ def test_no_request_of_an_import_exceeds_the_default_limit_of_nginx(network: Net
     ids=["empty", "long line", "no last newline", "only a long line", "byte order mark", "UTF-16"],
 )
 def test_a_part_has_whole_lines(two_lines_per_part, text: bytes, parts: list[bytes]) -> None:
-    assert list(import_parts.parts_of(text)) == parts
+    assert list(transfers.parts_of(text)) == parts
 
 
 def test_the_result_covers_all_parts(network: Network, cluster, two_lines_per_part) -> None:
