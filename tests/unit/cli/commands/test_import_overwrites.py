@@ -5,6 +5,7 @@ import json
 import pytest
 
 from minicloud.cli.commands import transfers
+from minicloud.client import TwistedClient
 from tests.unit.cli.in_process import pipe_in
 from tests.unit.cli.real_routes import simulated_cluster
 from tests.unit.web.undoing import state
@@ -55,10 +56,20 @@ def test_a_token_with_several_prefixes_can_compare_its_keys(cloudctl, load, netw
 
 
 def test_only_the_keys_of_the_file_are_read(load, world, monkeypatch):
-    monkeypatch.setattr("minicloud.cli.commands.transfers.KEYS_PER_REQUEST", 2)
-    monkeypatch.setattr("minicloud.client.TwistedClient.page", None)
+    monkeypatch.setattr(transfers, "KEYS_PER_REQUEST", 2)
     world.fill([f"k/{number:02}" for number in range(30)])
-    assert "for 'k/29'. " in load([("k/00", "v"), ("k/15", "v"), ("k/29", "other")]).err
+    asked = []
+    transact = TwistedClient.txn
+
+    def recording(client, then):
+        asked.append([operation["get"]["key"] for operation in then])
+        return transact(client, then=then)
+
+    monkeypatch.setattr(TwistedClient, "txn", recording)
+    assert load([("k/05a", "1"), ("k/05b", "1")]).status == 0
+    assert asked == []
+    assert "for 'k/29'. " in load([("k/15", "v"), ("k/00", "v"), ("k/29", "other")]).err
+    assert asked == [["k/15", "k/00"], ["k/29"]]
 
 
 def test_values_that_exceed_one_response_are_compared(load, world, monkeypatch):
