@@ -75,7 +75,8 @@ def bytes_in(document: Mapping[str, Any], name: str = "value") -> bytes | None:
 
 @cache
 def _readers_of(kind: Any) -> list[tuple[str, _Reader]]:
-    hints = get_type_hints(kind)
+    # The hints of the class itself need ``sys.modules``, which is empty while Python exits.
+    hints = get_type_hints(kind.__init__)
     return [(each.name, _reader(each, hints[each.name], is_sparse=issubclass(kind, Sparse))) for each in fields(kind)]
 
 
