@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
@@ -51,8 +51,7 @@ def _probe(store: Store, prefix: str, with_deleted: bool) -> Iterator[str]:
             yield from (key for key, _ in islice(store.history.items(keys), 1))
 
 
-def check_ends(prefixes: Iterable[str]) -> None:
-    """Raise Problem (400) if a prefix of a token or a history rule is open-ended."""
-    for prefix in prefixes:
-        if problem := open_end_problem(prefix, _OPTION):
-            raise Code.BAD_PARAMETER(problem)
+def check_end(prefix: str) -> None:
+    """Raise Problem (400) if the prefix of a history rule is open-ended."""
+    if problem := open_end_problem(prefix, _OPTION):
+        raise Code.BAD_PARAMETER(problem)

@@ -30,7 +30,7 @@ try:
 except ImportError:  # releases up to 0.9
     from minicloud.node.snapshots.snapshots import RestoredStore, payloads_of
 
-FORMATS = {"0.4": 6, "0.5": 7, "0.6": 8}
+FORMATS = {"0.4": 6, "0.5": 7, "0.6": 8, "0.21": 9}
 """The newest format of each release that has a recording."""
 
 KEYS = ("a", "ab", "a/1", "a/2", "a/b/1", "a/b/2", "ab/1", "b/1", "c/1", "/d/1")
@@ -160,6 +160,39 @@ def _import_or_token(random: Random, store: Store, format: int) -> dict:
     )
 
 
+def _token_change(random: Random, store: Store) -> dict:
+    """Return a command of format 9."""
+
+    def digest() -> str:
+        return b64encode(random.randbytes(32)).decode()
+
+    name = random.choice(["unknown", *(each.name for each in store.tokens)])
+    times = {field: random.choice((0, 1000, 5000)) for field in ("ttl_ms", "grace_ms", "deadline_ms")}
+    rights = {"read_only": random.random() < 0.3, "prefixes": random.sample(KEYS, 2), "paused": [1]}
+    earlier = [{"digest": digest(), "ttl_ms": 1000, "deadline_ms": 3000}]
+    restored = {
+        "name": f"token{random.randrange(5)}",
+        "digest": digest(),
+        "earlier": earlier,
+        "created_ms": 1,
+        "whole_ttl_ms": 9,
+    }
+    secrets = [[token.name, b64encode(each.digest).decode()] for token in store.tokens for each in token.earlier]
+    return random.choice(
+        (
+            {"type": "create_token", **restored, **rights},
+            {"type": "edit_token", "name": name, **rights},
+            *[{"type": "rotate_token", "name": name, "digest": digest(), **times}] * 3,
+            {"type": "expire", "secrets": random.sample(secrets, min(1, len(secrets)))},
+            {
+                "type": "record_uses",
+                "time_ms": 7,
+                "uses": [[each.create_revision, random.randrange(9)] for each in store.tokens],
+            },
+        )
+    )
+
+
 def _commands(random: Random, store: Store, format: int, has_bulk: bool) -> Iterator[dict]:
     """Yield commands that fit the store as it is by then."""
     yield {"type": "set_rule", "prefix": "", "versions": 3, "age_ms": 10**9}
@@ -177,6 +210,8 @@ def _commands(random: Random, store: Store, format: int, has_bulk: bool) -> Iter
             yield {"type": "restore", "restore_id": "r", "count": 2, "min_revision": 1000}
         if format >= 7 and number % 8 == 0:
             yield _import_or_token(random, store, format)
+        if format >= 9 and number % 4 == 0:
+            yield _token_change(random, store)
         yield _command(random, store)
 
 

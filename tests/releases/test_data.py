@@ -18,6 +18,7 @@ from tests.support.with_token import with_token
 # In ``kept/format-6``, each has versions with notes, a rule, an undo, an apply, a Forget, owners and a replaced token.
 # In ``kept/format-7``, each has dropped repeats of two authors, a removed rule, a released key, and an import with an Idempotency-Key.
 # In ``kept/format-8``, each has a token with read prefixes, its heir, and a token for backups. Its backup was made with ``--all``.
+# In ``kept/format-9``, each has an edited token with an earlier secret and a last use. Its backup has them, too.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
@@ -34,6 +35,7 @@ RECORDED_RULES = {
 
 RULES = {
     "format-8": {"": 10, "log/run/": 2, "snapshot/run/": 2},
+    "format-9": {"": 10},
     "0.6": RECORDED_RULES,
     "0.7": RECORDED_RULES,
     "0.8": RECORDED_RULES,
@@ -78,18 +80,19 @@ def unpack(release, nodes):
 
 @pytest.mark.medium(but_first=1)
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 9))])
+@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 10))])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)
-        node = nodes.add("node1", bootstrap=True).start().wait_ready()
+        process = nodes.add("node1", bootstrap=True, auth_token=ADMIN_TOKEN, auth_reads=True).start().wait_ready()
+        node = with_token(process, ADMIN_TOKEN)
         assert_has_keys(node, release, "revision", "create_revision", "version", "lease", "flags", "lock")
         if release != "0.1":
             for part in ("snapshot", "log"):
                 assert node.ask("POST", f"/kv/{part}/counter?add=5", Idempotency_Key=part).json()["value"] == 5
         assert node.put("new", b"1") > max(item["revision"] for item in kept_keys(release))
-        node.kill()
-        node.start().wait_ready()
+        process.kill()
+        process.start().wait_ready()
         assert node.get("new") == b"1"
         node.succeed("DELETE", "/kv/new")
         assert_has_keys(node, release, "revision", "create_revision", "version", "lease", "flags", "lock")
@@ -161,6 +164,18 @@ def test_tokens_and_rules_open_whole_and_come_back_from_a_full_backup(release, t
         assert_has_keys(admin, release, "flags")
         assert_has_tokens(new, release)
         nodes.check_logs()
+
+
+@pytest.mark.thorough
+def test_the_times_and_the_earlier_secrets_of_format_9_open_whole(tmp_path):
+    kept = json.loads((KEPT / "format-9" / "listed.json").read_text(encoding="ascii"))
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-9", nodes)
+        node = nodes.add("node1", bootstrap=True, auth_token=ADMIN_TOKEN, auth_reads=True).start().wait_ready()
+        for found, token in zip(with_token(node, ADMIN_TOKEN).json("/tokens")["tokens"], kept, strict=True):
+            for field in ("name", "prefixes", "read_prefixes", "created", "last_used", "known_since"):
+                assert found[field] == token[field]
+            assert len(found["earlier_secrets_expire_in"]) == len(token["earlier_secrets_expire_in"])
 
 
 @pytest.mark.thorough
@@ -237,7 +252,7 @@ def test_leases_queues_and_tokens_go_on_working(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8"])
+@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8", "format-9"])
 def test_a_backup_fills_a_new_cluster_and_replaces_a_live_one(release, tmp_path):
     backup = str(KEPT / release / "backup.ndjson")
     with nodes_in(tmp_path) as nodes:

@@ -10,9 +10,10 @@ from contextlib import contextmanager
 import pytest
 
 from minicloud import __version__
-from minicloud.client import Client, LockTaken
+from minicloud.client import Client, ClientError, LockTaken
 from tests.releases.served import cluster_of
 from tests.releases.sources import LAST_RELEASE
+from tests.releases.writing import ADMIN_TOKEN
 from tests.support.cluster import NAMES, TIMEOUT_S, wait_for
 from tests.support.verdicts import expect_verdict, status
 from tests.support.writers import assert_nothing_lost, load_on
@@ -103,18 +104,58 @@ def test_an_upgrade_node_by_node_and_back_loses_no_write_and_no_version(old, tmp
         kv.set_history_rule("versions/", versions=VERSIONS_OF_A_KEY)
         with overwriting(cluster) as written:
             load.wait_acknowledged(WRITES)
+            # The upgrade of the last node raises the format, which ends the way back.
+            for name in NAMES[:-1]:
+                restart(cluster, load, name)
+            for name in NAMES[:-1]:
+                restart(cluster, load, name, kill=name == "node2", **old)
+            assert versions_of(cluster) == {f"{LAST_RELEASE}.0"}
             for name in NAMES:
                 restart(cluster, load, name)
             assert versions_of(cluster) == {__version__}
             assert [each.result for each in kv.verify().members] == ["ok"] * 3
-            for name in NAMES:
-                restart(cluster, load, name, kill=name == "node2", **old)
-            assert versions_of(cluster) == {f"{LAST_RELEASE}.0"}
         assert len(written) > 3
         for node in cluster.up:
             assert versions_on(node, "versions/", written[-1][1]) == written
         assert_nothing_lost(cluster, load.finish().written)
         assert_no_node_was_rebuilt(cluster)
+
+
+def test_tokens_work_during_an_upgrade_and_can_be_changed_after_it(old, tmp_path):
+    guarded = {"AUTH_TOKEN": ADMIN_TOKEN, "MINICLOUD_AUTH_READS": "true"}
+    with cluster_of(tmp_path, **old, **guarded) as cluster:
+
+        def client(*names, token=ADMIN_TOKEN):
+            return Client([cluster.members[name].url for name in names], token=token, timeout_s=TIMEOUT_S)
+
+        def upgrade(name):
+            cluster.members[name].kill()
+            cluster.members[name].start(**guarded).wait_ready()
+
+        with client(*NAMES) as kv:
+            secret = kv.create_token("shop", prefixes="shop/").secret
+            upgrade("node1")
+            upgrade("node2")
+            kv.transfer("node1")
+            kv.create_token("viewer", prefixes="shop/", read_only=True)
+            for name in NAMES:
+                with client(name) as one:
+                    assert [(each.name, each.known_since) for each in one.tokens()] == [
+                        ("shop", None),
+                        ("viewer", None),
+                    ]
+                    with pytest.raises(ClientError, match=r"node3 runs an older version|Upgrade node3"):
+                        one.rotate_token("shop", grace=0)
+            kv.revoke_token("viewer")
+
+            upgrade("node3")
+            (shop,) = wait_for(lambda: [each for each in kv.tokens() if each.known_since], "uses are known")
+            assert (shop.created, shop.last_used) == (None, None)
+            kv.edit_token("shop", add_prefixes="jobs/")
+            for each in (secret, kv.rotate_token("shop", grace="1h").secret):
+                with client(*NAMES, token=each) as app:
+                    app.put("jobs/a", "1")
+            assert kv.tokens()[0].last_used is not None
 
 
 def test_mixed_versions_are_shown_and_do_not_hold_up_the_next_restart(old, tmp_path):
@@ -125,7 +166,7 @@ def test_mixed_versions_are_shown_and_do_not_hold_up_the_next_restart(old, tmp_p
         nodes[2].start()
         found = expect_verdict("mixed_versions", f"{__version__} on node3", nodes, dashboards=nodes[2:])
         assert f"{LAST_RELEASE}.0 on node" in found["text"]
-        assert "read each other's data" in found["next_step"]
+        assert "may be irreversible" in found["next_step"]
         wait_for(lambda: status(nodes, "--check").returncode == 0, "the check clears the next restart")
 
 

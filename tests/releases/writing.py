@@ -70,11 +70,10 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
     put_with_note(before, f"{prefix}/noted", b"first", "by the old token")
     revision = before.put(f"{prefix}/deleted", b"1")
 
-    new = post(admin, "/tokens", {"name": f"{prefix}-new", "replaces": f"{prefix}-old"})["token"]
+    new = post(admin, f"/tokens/{prefix}-old", {"grace": "0"})["token"]
     after = with_token(admin, new)
     put_with_note(after, f"{prefix}/noted", b"second", "by the new token")
     after.put(f"{prefix}/noted", b"second")
-    admin.succeed("DELETE", f"/tokens/{prefix}-old")
     after.succeed("DELETE", f"/kv/{prefix}/deleted")
 
     for rule in ("off/&versions=0", "few/&versions=2&age=1000d", "removed/&versions=1", "secret/&versions=1000"):
@@ -100,15 +99,20 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
 
 
 def write_tokens(admin: Node, prefix: str) -> dict[str, str]:
-    """Create a token with read prefixes, its heir, and one for backups. Return their secrets."""
+    """Create a token with read prefixes, and one for backups. Edit and rotate the first. Return the secrets.
+
+    ``heir`` is the first token's new secret. In releases up to 0.20, it belongs to a token that replaces the first.
+    """
     rights = {
-        "mixed": {"prefixes": [f"{prefix}/run/"], "read_prefixes": [f"{prefix}/text"]},
-        "heir": {"replaces": f"{prefix}-mixed"},
+        "mixed": {"prefixes": [f"{prefix}/run/", f"{prefix}/empty"]},
         "backup": {"backup": True},
     }
     secrets = {}
     for name, fields in rights.items():
         secrets[name] = post(admin, "/tokens?raw_prefix", {"name": f"{prefix}-{name}", **fields})["token"]
+    edit = {"remove_prefixes": [f"{prefix}/empty"], "add_read_prefixes": [f"{prefix}/text"]}
+    assert admin.ask("PATCH", f"/tokens/{prefix}-mixed?raw_prefix", json.dumps(edit).encode(), **JSON).status == 200
+    secrets["heir"] = post(admin, f"/tokens/{prefix}-mixed", {"grace": "876000h"})["token"]
     return secrets
 
 

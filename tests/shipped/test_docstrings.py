@@ -23,6 +23,7 @@ PLAIN_FIELDS = {
     "MemberDocument": "node_id raft_addr http_addr suffrage is_leader healthy match_index lag_entries "
     "last_contact_ms id address",
     "MembersDocument": "members leader",
+    "ListedTokenDocument": "name read_only create_revision backup",
     "NewTokenDocument": "name read_only create_revision backup",
     "RaftConfigDocument": "servers index",
     "RaftStatusDocument": "node_id is_leader leader_id leader_http term commit_index applied_index last_log_index "

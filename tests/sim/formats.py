@@ -1,10 +1,10 @@
-"""Lets tests try the upgrade to a future format: they treat the newest format as if no release had it yet."""
+"""Lets tests try the upgrade from the previous format to the newest one."""
 
 from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import CreateToken
+from minicloud.kv.commands import RotateToken
 from minicloud.node.members import membership
 from minicloud.node.writes import proposals
 from minicloud.peer import handshake
@@ -14,7 +14,7 @@ from tests.sim.world import World
 
 PREVIOUS_FORMAT = FORMAT - 1
 
-NEW_COMMAND = CreateToken("backups", bytes(32), read_only=True, backup=True)
+NEW_COMMAND = RotateToken("shop", bytes(32))
 """A command that needs the newest format."""
 
 

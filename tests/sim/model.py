@@ -21,6 +21,8 @@ from minicloud.kv.commands import (
     ConsulSteps,
     CreateToken,
     DeletePrefix,
+    EarlierSecret,
+    EditToken,
     Expire,
     Fence,
     Get,
@@ -33,11 +35,13 @@ from minicloud.kv.commands import (
     Precondition,
     Put,
     PutMany,
+    RecordUses,
     RenewLease,
     Restore,
     RevokeLease,
     RevokeToken,
     Rewrite,
+    RotateToken,
     Stage,
     Stamped,
     Step,
@@ -134,11 +138,12 @@ class Model:
         waiters = sorted(self.waiters, key=lambda waiter: waiter[0])
         return dict(self.leases), dict(self._delayed), waiters, dict(self.tokens)
 
-    def timed(self) -> dict[str, Record | Lease | Token]:
-        """Return all keys, leases and tokens that have a TTL, by a name for messages."""
+    def timed(self) -> dict[str, Record | Lease | Token | EarlierSecret]:
+        """Return all keys, leases, tokens and earlier secrets that have a TTL, by a name for messages."""
         leases = {f"lease {lease.id}": lease for lease in self.leases.values()}
         tokens = {f"token {token.name}": token for token in self.tokens.values()}
-        return {name: each for name, each in (self._records | leases | tokens).items() if each.ttl_ms}
+        secrets = {f"secret {each.digest.hex()}": each for token in self.tokens.values() for each in token.earlier}
+        return {name: each for name, each in (self._records | leases | tokens | secrets).items() if each.ttl_ms}
 
     def apply(self, command: LoggedCommand | None, *, is_founding: bool = False) -> None:
         """Apply the next entry. ``command`` is None for an entry without a command."""
@@ -205,13 +210,19 @@ class Model:
         for lease, ttl_revision in command.leases:
             if lease in self.leases and self.leases[lease].ttl_revision == ttl_revision:
                 self._end_lease(revision, lease)
-        for name, ttl_revision in command.tokens:
-            if name in self.tokens and self.tokens[name].create_revision == ttl_revision:
-                del self.tokens[name]
+        self._expire_tokens(command)
         for id_, (first, _, _) in list(self._remembered.items()):
             if first <= command.outcomes_through:
                 del self._remembered[id_]
         self._series = {name: last for name, last in self._series.items() if last[0] > command.outcomes_through}
+
+    def _expire_tokens(self, command: Expire) -> None:
+        for name, ttl_revision in command.tokens:
+            if name in self.tokens and self.tokens[name].ttl_revision == ttl_revision:
+                del self.tokens[name]
+        for name, digest in command.secrets:
+            while name in self.tokens and digest in [each.digest for each in self.tokens[name].earlier]:
+                self.tokens[name] = replace(self.tokens[name], earlier=self.tokens[name].earlier[1:])
 
     def _restore(self, revision: int, command: Stage | Restore | Abandon) -> Outcome:
         if isinstance(command, Abandon):
@@ -385,6 +396,33 @@ class Model:
 
     # Leases, queues, tokens and Consul's steps
 
+    def _change_tokens(self, revision: int, command: Command) -> bool:
+        tokens = self.tokens
+        match command:
+            case CreateToken(name) if name not in tokens:
+                earlier = tuple(replace(each, ttl_revision=revision) for each in command.earlier)
+                tokens[name] = Token(create_revision=revision, **asdict(command) | {"earlier": earlier})
+            case EditToken(name) if name in tokens:
+                old, new = tokens[name], replace(tokens[name], **asdict(command), was_edited=True)
+                is_narrower = any(old.may_write(key) and not new.may_write(key) for key in ("", *old.prefixes))
+                tokens[name] = replace(new, narrowed_at=revision) if is_narrower else new
+            case RotateToken(name, digest, ttl_ms, grace_ms, deadline_ms) if name in tokens:
+                old = tokens[name]
+                secrets = [*old.earlier, EarlierSecret(old.digest, grace_ms, deadline_ms, revision)] if grace_ms else []
+                earlier = tuple(replace(each, deadline_ms=min(each.deadline_ms, deadline_ms)) for each in secrets[-8:])
+                tokens[name] = replace(
+                    old, digest=digest, ttl_ms=ttl_ms, whole_ttl_ms=0, earlier=earlier, rotated_at=revision
+                )
+            case RevokeToken(name) if name in tokens:
+                del tokens[name]
+            case RecordUses(time_ms, uses):
+                for name, token in tokens.items():
+                    used_ms = max([token.used_ms, *(at_ms for each, at_ms in uses if each == token.create_revision)])
+                    tokens[name] = replace(token, used_ms=used_ms, known_since_ms=token.known_since_ms or time_ms)
+            case _:
+                return False
+        return True
+
     def _coordinate(self, revision: int, command: Command) -> Outcome:
         match command:
             case ConsulSteps():
@@ -397,11 +435,8 @@ class Model:
                 if deletes:
                     self._set(key, None)
                 return DeleteDone(revision, deletes)
-            case CreateToken(name):
-                token = Token(create_revision=revision, **asdict(command))
-                return TokenDone(revision, self.tokens.setdefault(name, token) is token)
-            case RevokeToken(name):
-                return TokenDone(revision, self.tokens.pop(name, None) is not None)
+            case CreateToken() | EditToken() | RotateToken() | RevokeToken() | RecordUses():
+                return TokenDone(revision, self._change_tokens(revision, command))
             case GrantLease(ttl_ms, name, owner, session, owner_name, is_fenced):
                 self.leases[revision] = Lease(
                     revision, ttl_ms, revision, name, owner, session, False, owner_name, is_fenced

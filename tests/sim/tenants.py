@@ -12,6 +12,7 @@ from minicloud.kv.commands import (
     ConsulSteps,
     CreateToken,
     Delete,
+    EditToken,
     Fence,
     Get,
     GrantLease,
@@ -19,9 +20,11 @@ from minicloud.kv.commands import (
     Leave,
     Put,
     PutMany,
+    RecordUses,
     RenewLease,
     RevokeLease,
     RevokeToken,
+    RotateToken,
     Session,
     Step,
     Transaction,
@@ -166,16 +169,26 @@ _RIGHTS = ({}, {"prefixes": ("run/",), "read_prefixes": ("shared/",)}, {"read_on
 
 
 class TokenClient(_Tenant):
-    """Creates a token, and revokes it. Another client may use the same name."""
+    """Creates a token, edits and rotates it, and revokes it. Another client may use the same name."""
 
     async def _run(self) -> None:
         name = self._request.key
         digest = sha256(b"%a" % self._request.amount).digest()
         rights = _RIGHTS[int(self._request.amount * len(_RIGHTS))]
         await self._insist(CreateToken(name, digest, ttl_ms=self._random.choice((0, self._request.ttl_ms)), **rights))
+        for _ in range(self._random.randrange(4)):
+            await self._propose(self._change(name))
         await self._pause(self._random.expovariate(2.0))
         if not self._dies:
             await self._insist(RevokeToken(name))
+
+    def _change(self, name: str) -> Command:
+        random = self._random
+        ttl_ms, grace_ms = (random.choice((0, self._request.ttl_ms, 2 * self._request.ttl_ms)) for _ in range(2))
+        rotation = RotateToken(name, random.randbytes(32), ttl_ms, grace_ms, deadline_ms=random.randrange(100))
+        edit = EditToken(name, read_only=random.random() < 0.5, prefixes=random.choice(((), ("run/",), ("run/a/",))))
+        uses = RecordUses(1, tuple((revision, random.randrange(100)) for revision in range(0, 300, 2)))
+        return random.choice((rotation, rotation, edit, uses))
 
 
 TENANT_CLIENTS: dict[str, type[ScriptedClient]] = {

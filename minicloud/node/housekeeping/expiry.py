@@ -31,13 +31,13 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Command, Expire
+from minicloud.kv.commands import Command, EarlierSecret, Expire
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import ExpireDone, Outcome
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record, extras_of
-from minicloud.kv.store import LEASE_TIMER, TOKEN_TIMER, Store
+from minicloud.kv.store import LEASE_TIMER, SECRET_TIMER, TOKEN_TIMER, Store, secret_of_timer
 from minicloud.kv.tokens import Token
 from minicloud.node.admission import OUTCOME_S
 from minicloud.node.contact import LeaderContact
@@ -75,12 +75,14 @@ RECHECK_S = 0.25
 The follower may become the leader before the key is removed, and must then remove the key itself.
 """
 
-Timed: TypeAlias = Record | Lease | Token
+Timed: TypeAlias = Record | Lease | Token | EarlierSecret
 """Anything that can have a ttl.
 
 Leases and tokens are listed in ``Store.ttl_changes`` under special names, and this module calls
 those names "keys", too.
 """
+
+_NOT_KEYS = (LEASE_TIMER, TOKEN_TIMER, SECRET_TIMER)
 
 _PRIORITY = "p"
 _BULK = "b"
@@ -189,10 +191,11 @@ class Expiry:
         checkpoint = self.time.checkpoint(self._next_due_s)
         if expired or outcomes_through or checkpoint is not None:
             self._not_before_s = math.inf
-            keys = tuple((key, revision) for key, revision in expired if key[0] not in (LEASE_TIMER, TOKEN_TIMER))
+            keys = tuple((key, revision) for key, revision in expired if key[0] not in _NOT_KEYS)
             tokens = tuple((key[1:], revision) for key, revision in expired if key[0] == TOKEN_TIMER)
             leases = [(int(key[1:]), revision) for key, revision in expired if key[0] == LEASE_TIMER]
-            command = Expire(keys, outcomes_through, checkpoint, store.leases.first_to_end(leases), tokens)
+            secrets = tuple(secret_of_timer(key) for key, _revision in expired if key[0] == SECRET_TIMER)
+            command = Expire(keys, outcomes_through, checkpoint, store.leases.first_to_end(leases), tokens, secrets)
             self._propose(command, DEFAULT_TIMEOUT_S).addCallbacks(partial(self._done, store), self._failed)
 
     def _done(self, store: Store, outcome: Outcome) -> None:
@@ -220,7 +223,7 @@ class Expiry:
         changes = store.ttl_changes
         is_same_list = changes is self._seen_changes
         new = changes[self._seen_count :] if is_same_list else changes
-        priority = [name for name in new if name[0] in (LEASE_TIMER, TOKEN_TIMER)]
+        priority = [name for name in new if name[0] in _NOT_KEYS]
         if new:
             log = self._raft.log
             entries = log.between(max(seen_index + 1, log.first_index), store.applied_index)

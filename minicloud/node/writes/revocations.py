@@ -6,16 +6,31 @@ checks the token again just before it appends a command.
 
 An unapplied removal is no reason to refuse a command: the entry may be lost, or be a late retry
 that removes nothing. The token is *in doubt* until the entry is applied, and its commands wait.
+
+The same holds for an edit, a rotation and the end of a grace. After an edit, the leader checks the
+command against the new rights.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from minicloud.kv.commands import Expire, IdempotentRequest, LoggedCommand, RevokeToken, Stamped
+from minicloud.http.problems import Problem
+from minicloud.kv.commands import (
+    Command,
+    EditToken,
+    Expire,
+    IdempotentRequest,
+    LoggedCommand,
+    RevokeToken,
+    RotateToken,
+    Stamped,
+)
 from minicloud.kv.history.versions import Attribution
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
+from minicloud.node.errors import NodeError, RightLost, TokenGone
+from minicloud.node.quotas.priority import unwrapped
 from minicloud.raft.core import Raft
 
 
@@ -23,16 +38,25 @@ class ByToken(Attribution, frozen=True, gc=False, kw_only=True):
     """The attribution of a command that needs its token to be valid. The token is not logged."""
 
     token: Token
+    check: Callable[[Store, Token, Command], None]  # raises Problem if the token lacks a right
 
 
 def removed_names(command: LoggedCommand | None) -> Sequence[str]:
     """Return the names of the tokens that a command may remove."""
+    inner = None if command is None else unwrapped(command)
+    if type(inner) is Expire:
+        return [name for name, _ttl_revision in inner.tokens]
+    return (inner.name,) if type(inner) is RevokeToken else ()
+
+
+def restricted_names(command: LoggedCommand | None) -> Sequence[str]:
+    """Like :func:`removed_names`, but include the tokens that may lose a right or a secret."""
     while type(command) is IdempotentRequest or type(command) is Stamped:
         command = command.command
-    if type(command) is RevokeToken:
+    if type(command) is RevokeToken or type(command) is EditToken or type(command) is RotateToken:
         return (command.name,)
     if type(command) is Expire:
-        return [name for name, _ttl_revision in command.tokens]
+        return [name for name, _ in (*command.tokens, *command.secrets)]
     return ()
 
 
@@ -43,7 +67,7 @@ class Revocations:
         self._raft = raft
         self._store = store
         self._indexes: dict[str, int] = {}
-        """For the name of a token, the index of the last entry that may remove that token."""
+        """For the name of a token, the index of the last entry that may restrict that token."""
         self._searched_term: int | None = None
         """The term for which ``_indexes`` is complete."""
 
@@ -51,15 +75,24 @@ class Revocations:
         """Note that a removal is about to be appended, so that the log is searched again."""
         self._searched_term = None
 
-    def is_gone(self, token: Token) -> bool:
-        """Return whether the token's revocation or expiry is applied."""
-        return self._store().tokens.is_gone(token)
+    def refusal(self, author: ByToken, command: Command) -> NodeError | None:
+        """Return why the store, as it is now, no longer allows a command."""
+        store = self._store()
+        token = store.tokens.find(author.token.digest)
+        if token is None:
+            return TokenGone(author.token.name)
+        if token is not author.token:
+            try:
+                author.check(store, token, unwrapped(command))
+            except Problem as problem:
+                return RightLost(problem.detail, **problem.extra)
+        return None
 
     def is_in_doubt(self, token: Token) -> bool:
-        """Return whether an unapplied entry may remove the token."""
+        """Return whether an unapplied entry may restrict the token."""
         applied_index = self._store().applied_index
         if self._searched_term != self._raft.current_term:
             self._searched_term = self._raft.current_term
             unapplied = self._raft.log.between(applied_index + 1, self._raft.log.last_index)
-            self._indexes = {name: entry.index for entry in unapplied for name in removed_names(entry.data)}
+            self._indexes = {name: entry.index for entry in unapplied for name in restricted_names(entry.data)}
         return self._indexes.get(token.name, 0) > applied_index

@@ -6,13 +6,16 @@ secret's hash covers the deadline, so its holder cannot change it.
 
 The store has only that hash. A node learns a deadline when it sees the secret. It then refuses the
 token by its own clock, but removes nothing, because that clock may be wrong.
+
+After a rotation, an earlier secret also has the deadline of its grace, which is in the store.
 """
 
 from __future__ import annotations
 
-from math import ceil
+from math import ceil, inf
 
-from minicloud.kv.tokens import MAX_TOKENS, Token
+from minicloud.kv.commands import EarlierSecret
+from minicloud.kv.tokens import MAX_VALID_SECRETS, Token
 from minicloud.node.node import Node
 
 
@@ -35,7 +38,7 @@ class TokenDeadlines:
         """Remember the deadline in a valid secret, if it has one."""
         match secret.split(b"_"):
             case [_mark, _random, deadline_ms] if deadline_ms.isdigit():
-                if len(self._deadlines_s) >= 2 * MAX_TOKENS:
+                if len(self._deadlines_s) >= 2 * MAX_VALID_SECRETS:
                     self._forget_removed_tokens()
                 self._deadlines_s[digest] = int(deadline_ms) / 1000
 
@@ -44,16 +47,29 @@ class TokenDeadlines:
         self._deadlines_s = {digest: at_s for digest, at_s in self._deadlines_s.items() if tokens.find(digest)}
 
     def has_passed(self, token: Token) -> bool:
-        """Return whether the token has a known deadline, and this node's clock has reached it."""
-        deadline_s = self._deadlines_s.get(token.digest)
-        return deadline_s is not None and deadline_s <= self._node.wall_s()
+        """Return whether this node's clock has reached a known deadline of ``token.digest``."""
+        deadline_s = self._deadlines_s.get(token.digest, inf)
+        # An open request holds the token as it was before any later rotation.
+        current = self._node.store.tokens.find(token.digest)
+        if current is not None and current.earlier and (grace := current.grace) is not None:
+            deadline_s = min(deadline_s, grace.deadline_ms / 1000)
+        return deadline_s <= self._node.wall_s()
 
     def has_any_just_passed(self) -> bool:
         """Return whether a deadline has passed since the last call."""
-        if not self._deadlines_s:
-            return False
+        graces_s = [secret.deadline_ms / 1000 for token in self._node.store.tokens for secret in token.earlier]
         since_s, self._checked_s = self._checked_s, self._node.wall_s()
-        return any(since_s < at_s <= self._checked_s for at_s in self._deadlines_s.values())
+        return any(since_s < at_s <= self._checked_s for at_s in (*self._deadlines_s.values(), *graces_s))
+
+    def graces_left(self, token: Token) -> list[float]:
+        """Return the seconds that each earlier secret has left at most, if it still works."""
+        return [left_s for secret in token.earlier if (left_s := self._grace_left(token, secret)) > 0]
+
+    def _grace_left(self, token: Token, secret: EarlierSecret) -> float:
+        deadline_s = min(secret.deadline_ms / 1000, self._deadlines_s.get(secret.digest, inf))
+        token_s = self._node.ends_in(token)
+        left_s = min(self._node.grace_ends_in(token, secret), deadline_s - self._node.wall_s())
+        return left_s if token_s is None else min(left_s, token_s)
 
     def ends_in(self, token: Token) -> float | None:
         """Return how many seconds a token has left at most. None if it never expires."""

@@ -18,6 +18,7 @@ from minicloud.http.problems import Code
 from minicloud.kv.history.versions import UNATTRIBUTED, Attribution
 from minicloud.node.writes.revocations import ByToken
 from minicloud.web.options import OptionKind, matching, percent_decode
+from minicloud.web.rights import check_command_rights
 from minicloud.web.routing import Header
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
     request.is_submitted = True
     attribution = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
     if request.token is not None:
-        attribution = ByToken(request.token.name, token=request.token)
+        attribution = ByToken(request.token.name, token=request.token, check=check_command_rights)
     if b"minicloud-note" not in request.headers:
         return attribution
     return replace(attribution, note=_note(request.headers[b"minicloud-note"]))
@@ -63,7 +64,7 @@ def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
 def lock_attribution_of(request: KvRequest[Any]) -> Attribution:
     """Like :func:`attribution_of`, for the commands of locks, which record no author."""
     request.is_submitted = True
-    return UNATTRIBUTED if request.token is None else ByToken(token=request.token)
+    return UNATTRIBUTED if request.token is None else ByToken(token=request.token, check=check_command_rights)
 
 
 def _note(raw: bytes) -> str:

@@ -92,7 +92,9 @@ class ExpectedStore:
         leases = [(f"lease {lease}", ttl_revision) for lease, ttl_revision in command.leases]
         tokens = [(f"token {name}", ttl_revision) for name, ttl_revision in command.tokens]
         timed = self.model.timed()
-        for key, ttl_revision in (*command.keys, *leases, *tokens):
+        names = [f"secret {digest.hex()}" for _name, digest in command.secrets]
+        secrets = [(name, timed[name].ttl_revision) for name in names if name in timed]
+        for key, ttl_revision in (*command.keys, *leases, *tokens, *secrets):
             record = timed.get(key)
             if record is None or record.ttl_revision != ttl_revision:
                 continue

@@ -1,4 +1,6 @@
-"""A program that keeps using a token while it is revoked or expires, and a password is changed.
+"""A program that keeps using a token while that loses its access, and a password is changed.
+
+The token is revoked, expires, is rotated with or without a grace, or loses its prefix.
 
 The checks compare each call with the tokens at that place in the log. So they hold whenever the
 token ends, and also if a restore brings it back.
@@ -15,7 +17,7 @@ from urllib.parse import urlsplit
 from minicloud.client import ErrorResponse, NotFound, Unauthorized
 from tests.sim.programs.program import MethodCall, Program, Unverifiable, expect
 from tests.sim.programs.together import send_once
-from tests.sim.programs.tokens import RIGHTS
+from tests.sim.programs.tokens import RIGHTS, has_secret
 from tests.sim.violation import Violation
 
 CHANGES_NOTHING = "a revoked token changes nothing"
@@ -23,10 +25,12 @@ LEARNS_NOTHING = "a revoked token sees no later write"
 TRUE_OUTCOME = "a write ahead of a revocation gets its outcome"
 
 LIFE_S = 0.5
-"""The time from the token's creation to its revocation or expiry."""
+"""The time from the token's creation to its end."""
 
 SPREADS_S = (0.003, 0.01, 0.05)
 """How long before or after the token's end a racing call may begin."""
+
+ENDS = ("revoked", "expired", "rotated", "rotated with a grace", "edited")
 
 RACING_CALLS = 8
 
@@ -40,21 +44,20 @@ async def outlive_token(program: Program) -> None:
     """Use a token around its end, and on each node after the password has changed."""
     name = program.fleet.new_name("leaked")
     random = program.random
-    ttl = random.choice((None, LIFE_S))
+    end = random.choice(ENDS)
+    ttl = LIFE_S if end == "expired" else None
     creating = program.admin.create_token(name, prefixes=f"{name}/", ttl=ttl)
     created = await program.call(f"create {name}", creating, is_sent_once=True)
     if created.has_failed:
         return
-    holder = _Holder(program, name, created.result.secret, has_ttl=ttl is not None)
+    holder = _Holder(program, name, created.result.secret, has_deadline=end in ("expired", "rotated with a grace"))
     for use in random.choices((holder.write_and_read, holder.lock), k=RACING_CALLS):
         delay_s = LIFE_S + random.uniform(-1, 1) * random.choice(SPREADS_S)
         holder.start(use, random.choice(program.host.servers), delay_s)
-    await program.pause(LIFE_S)
-    if ttl is None:
-        await program.call(f"revoke {name}", program.admin.revoke_token(name), refusals=(NotFound,))
+    await _end_access(program, name, end)
     for _ in range(EXPIRY_POLLS):
         if not holder.is_valid_at(program.log.newest):
-            program.fleet.world.reached.add("revoked tokens" if ttl is None else "expired tokens")
+            program.fleet.world.reached.add(f"{end.split()[0]} tokens")
             break
         await program.pause(POLL_S)
     for server in program.host.servers:
@@ -67,23 +70,40 @@ async def outlive_token(program: Program) -> None:
         await program.pause(POLL_S)
 
 
+async def _end_access(program: Program, name: str, end: str) -> None:
+    """Make the token lose its access after LIFE_S."""
+    admin = program.admin
+    grace_s = LIFE_S if end == "rotated with a grace" else 0
+    await program.pause(LIFE_S - grace_s)
+    if end == "revoked":
+        await program.call(f"revoke {name}", admin.revoke_token(name), refusals=(NotFound,))
+    elif end == "edited":
+        editing = admin.edit_token(name, remove_prefixes=f"{name}/", add_prefixes="elsewhere/")
+        await program.call(f"edit {name}", editing, refusals=(NotFound,))
+    elif end != "expired":
+        await program.call(
+            f"rotate {name}", admin.rotate_token(name, grace=grace_s), refusals=(NotFound,), is_sent_once=True
+        )
+
+
 class _Holder:
     """The calls of somebody who has the token. Each asks a given server first."""
 
-    def __init__(self, program: Program, name: str, secret: str, *, has_ttl: bool) -> None:
+    def __init__(self, program: Program, name: str, secret: str, *, has_deadline: bool) -> None:
         self._program = program
         self._log = program.log
         self._name = name
         self._secret = secret
-        self._has_ttl = has_ttl
+        self._has_deadline = has_deadline
         self._password_key = f"{name}/password"
         self._password = program.fleet.new_name("password")
         self.running = 0
 
     def is_valid_at(self, index: int) -> bool:
-        """Return whether the token exists after that entry."""
+        """Return whether the secret may use the token's keys after that entry."""
         *_, tokens = self._log.model.others[index]
-        return self._name in tokens
+        token = tokens.get(self._name)
+        return has_secret(token, self._secret) and token.may_write(f"{self._name}/")
 
     def start(self, use: Callable[[str], Awaitable[None]], server: str, delay_s: float = 0.0) -> None:
         """Make a call in a task of its own."""
@@ -121,7 +141,9 @@ class _Holder:
         target = f"/locks/{key}?ttl=1s&wait=1s&ticket=t&timeout={host.timeout_s}s"
         headers = {"Authorization": f"Bearer {self._secret}"}
         sending = send_once(host.reactor, server, "POST", target, headers, b"", timeout_s=host.timeout_s)
-        call = await self._program.call(f"lock {key}", sending, refusals=("unauthorized",), only_server=server)
+        call = await self._program.call(
+            f"lock {key}", sending, refusals=("unauthorized", "forbidden"), only_server=server
+        )
         self._check_response(call)
         self._program.fleet.final_checks.append(partial(self._check_write, call, key))
 
@@ -153,7 +175,7 @@ class _Holder:
 
     def _has_met_deadline(self, call: MethodCall) -> bool:
         """Return whether a node has refused the token by its own clock. The machines' clocks differ widely."""
-        return self._has_ttl and "by the clock of" in call.error.problem.detail
+        return self._has_deadline and "by the clock of" in call.error.problem.detail
 
     def _check_response(self, call: MethodCall) -> None:
         if _is_refused(call) and not self._has_met_deadline(call):
@@ -174,4 +196,7 @@ class _Holder:
 
 
 def _is_refused(call: MethodCall) -> bool:
-    return isinstance(call.error, ErrorResponse) and call.error.problem.status == HTTPStatus.UNAUTHORIZED
+    return isinstance(call.error, ErrorResponse) and call.error.problem.status in (
+        HTTPStatus.UNAUTHORIZED,
+        HTTPStatus.FORBIDDEN,
+    )

@@ -1,4 +1,4 @@
-"""Programs whose tokens write one prefix and read another. They are replaced, revoked and restored."""
+"""Programs whose tokens write one prefix and read another. They are rotated, revoked and restored."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from contextlib import suppress
 from math import inf
 
 from minicloud.client import ClientError, LeaseLost, NotFound, Unauthorized, Unavailable
+from minicloud.kv.tokens import Token
+from minicloud.web.middleware.access import digest_of
 from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, MethodCall, Program, expect
 from tests.sim.violation import Violation
 
@@ -33,6 +35,11 @@ async def create_token(program: Program, name: str) -> MethodCall:
     return created
 
 
+def has_secret(token: Token | None, secret: str) -> bool:
+    """Return whether a token of the model accepts a secret."""
+    return token is not None and digest_of(secret.encode()) in [each.digest for each in (token, *token.earlier)]
+
+
 async def check_rights(program: Program, client) -> None:
     """Check that a token of ``create_token`` has its rights, and no others."""
     await _put(program, client, program.key, is_allowed=True)
@@ -42,7 +49,7 @@ async def check_rights(program: Program, client) -> None:
 
 
 async def rotate_token(program: Program) -> None:
-    """Use a new token. Replace it by another one, which takes over its lease. Revoke the first, and try to go on with it."""
+    """Use a new token. Give it a second secret, which keeps its lease. End the first, and try to go on with it."""
     name = program.fleet.new_name("token")
     created = await create_token(program, name)
     if created.has_failed:
@@ -50,21 +57,18 @@ async def rotate_token(program: Program) -> None:
     old = program.host.new_client(created.result.secret)
     await check_rights(program, old)
     granted = await program.call("create a lease", old.create_lease(LEASE_TTL_S))
-    replacing = program.admin.create_token(f"{name}-next", replaces=name)
-    replaced = await program.call(f"replace {name}", replacing, is_sent_once=True)
-    if granted.has_failed or replaced.has_failed:
-        return
-    new = program.host.new_client(replaced.result.secret)
     watch = old.watch(PREFIX)
     try:
         began = await program.call("watch", watch.begin(), extra_s=inf)
-        revoked = await program.call(f"revoke {name}", program.admin.revoke_token(name), refusals=(NotFound,))
-        if revoked.has_failed:
+        rotating = program.admin.rotate_token(name, grace=0)
+        rotated = await program.call(f"rotate {name}", rotating, refusals=(NotFound,), is_sent_once=True)
+        if granted.has_failed or rotated.has_failed:
             return
+        new = program.host.new_client(rotated.result.secret)
         revision = program.log.model.revisions[-1]
 
         def is_restored() -> bool:
-            return name in program.log.model.tokens
+            return has_secret(program.log.model.tokens.get(name), created.result.secret)
 
         await _put(program, old, program.key, is_allowed=False, unless=is_restored)
         await check_rights(program, new)
@@ -85,7 +89,7 @@ async def _put(
 
 
 async def _take_over(program: Program, client, granted) -> None:
-    """Renew and revoke the lease of the replaced token."""
+    """Renew and revoke the lease that the earlier secret has created."""
     lease = granted.result.id
     renewed = await program.call(f"renew {lease}", client.renew_lease(lease), refusals=(LeaseLost,))
     if isinstance(renewed.error, LeaseLost):
@@ -94,7 +98,7 @@ async def _take_over(program: Program, client, granted) -> None:
 
 
 async def _check_no_reads(program: Program, client, watch, revoked_by: int, *, unless: Callable[[], bool]) -> None:
-    """Check that a token that was revoked by that revision reads nothing, and that its watch shows no later change."""
+    """Check that a secret that has ended by that revision reads nothing, and that its watch shows no later change."""
     read = await program.call("get", client.get(program.key, None), refusals=(Unauthorized,))
     expect(read, read.has_failed or unless(), True, RIGHTS)
     with suppress(ClientError):

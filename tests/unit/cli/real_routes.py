@@ -25,6 +25,7 @@ def simulated_cluster(
 
     def advance(self: Network, seconds: float) -> None:
         _advance_network(self, seconds)
+        world.network.settle()
         world.pass_time(seconds)
 
     monkeypatch.setattr(Network, "advance", advance)

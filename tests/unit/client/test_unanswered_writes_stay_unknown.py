@@ -34,6 +34,7 @@ def test_each_retry_has_the_idempotency_key_of_the_first_attempt(network: Networ
     [
         pytest.param("PUT", "/kv/k", problem(404, "unknown_path"), id="unknown path"),
         pytest.param("PUT", "/kv/k", problem(403, "forbidden", right="lease"), id="foreign lease"),
+        pytest.param("PUT", "/kv/k", problem(403, "forbidden", right="write", token_edited=True), id="edited token"),
         pytest.param("POST", "/kv", problem(403, "forbidden", right="write"), id="import"),
         pytest.param("DELETE", "/leases/7", problem(403, "forbidden", right="write"), id="keys of a lease"),
     ],

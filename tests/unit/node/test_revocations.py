@@ -111,7 +111,7 @@ class Leader:
         self.proposals = self.node._driver.proposals
         self.traffic = Traffic(self.world)
         propose_directly(self.world, CreateToken("app", bytes(32)))
-        self.by_token = ByToken(token=self.node.store.tokens.get("app"))
+        self.by_token = ByToken(token=self.node.store.tokens.get("app"), check=lambda store, token, command: None)
         self.submit(Put("k", b"old"), self.by_token)
         self.run()
 

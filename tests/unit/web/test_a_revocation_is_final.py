@@ -9,14 +9,18 @@ import pytest
 
 from minicloud.kv.commands import (
     CreateToken,
+    EditToken,
     Expire,
     IdempotentRequest,
     Leave,
     Put,
     PutMany,
+    RecordUses,
     RevokeToken,
+    RotateToken,
     Stamped,
 )
+from minicloud.node.quotas.priority import unwrapped
 from minicloud.raft.entries import EntryKind
 from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat
 from tests.sim.stage import ELECTION_S, Traffic, isolate, settle
@@ -43,6 +47,13 @@ REMOVALS = {
     "revoked by a client": lambda token: [IdempotentRequest("once", bytes(16), RevokeToken(token.name))],
     "expired": lambda token: [Expire(tokens=((token.name, token.ttl_revision),))],
     "name reused": lambda token: [RevokeToken(token.name), CreateToken(token.name, bytes(32))],
+    "rotated": lambda token: [RotateToken(token.name, bytes(32))],
+    "its grace has ended": lambda token: [Expire(secrets=((token.name, token.digest),))],
+}
+
+EDITS = {
+    "other prefixes": EditToken("writer", prefixes=("elsewhere/",)),
+    "read-only": EditToken("writer", read_only=True, prefixes=("elsewhere/",)),
 }
 
 
@@ -54,6 +65,11 @@ class Scene(GuardedCluster):
         self.leases["app/"] = self.leases["zoo/"]  # a lease of ``writer``
         self.token = self.world.node().store.tokens.get("writer")
         self.traffic = Traffic(self.world.cluster)
+
+    def prepare_removal(self, removal):
+        if removal == "its grace has ended":
+            self.world.apply(RotateToken("writer", bytes(32), grace_ms=10**9, deadline_ms=2**50))
+        return REMOVALS[removal](self.token)
 
     def hold_commits(self):
         self.traffic.hold(AppendReply)
@@ -119,7 +135,7 @@ def assert_nothing_shown(connection, case):
 
 def is_housekeeping(command):
     """Return whether the leader has proposed this itself, such as to drop a ticket that it has made."""
-    return isinstance(command, Expire) or (isinstance(command, Leave) and len(command.tickets[0]) == 32)
+    return isinstance(command, Expire | RecordUses) or (isinstance(command, Leave) and len(command.tickets[0]) == 32)
 
 
 def in_the_same_drain(scene, removal):
@@ -151,12 +167,12 @@ def in_the_previous_term(scene, removal):
 @pytest.mark.parametrize("removal", REMOVALS)
 @pytest.mark.parametrize("place", [in_the_log, in_the_same_drain, in_the_previous_term])
 def test_no_route_writes_behind_a_removal_that_the_leader_has_not_applied(scene, place, removal):
-    commands = REMOVALS[removal](scene.token)
+    commands = scene.prepare_removal(removal)
     last_index = scene.state
     leader = place(scene, commands)
     scene.submit(LATER_WRITE, node=leader)
     started = scene.start_all(REQUESTS, leader)
-    assert scene.world.node(leader).store.tokens.get("writer") == scene.token
+    assert scene.world.node(leader).store.tokens.find(scene.token.digest) is not None
     scene.traffic.release()
     for route, case, connection in started:
         response = scene.response_on(connection)
@@ -172,14 +188,54 @@ def test_no_route_writes_behind_a_removal_that_the_leader_has_not_applied(scene,
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("removal", REMOVALS)
 def test_no_route_of_a_lagging_follower_shows_a_later_write(scene, removal):
+    commands = scene.prepare_removal(removal)
     lag = hold_entries(scene.world)
-    scene.world.apply(*REMOVALS[removal](scene.token), LATER_WRITE)
+    scene.world.apply(*commands, LATER_WRITE)
     started = scene.start_all(REQUESTS + PROBES, "follower")
     waiting = [(case, connection) for _route, case, connection in started if not connection.transport.value()]
     assert any("dry_run" in case.target for case, _connection in waiting)
     lag.end()
     for case, connection in waiting:
         assert_refused(scene.response_on(connection), case)
+    scene.run_briefly()
+    for _route, case, connection in started:
+        assert_nothing_shown(connection, case)
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("edit", EDITS)
+@pytest.mark.parametrize("place", [in_the_log, in_the_same_drain, in_the_previous_term])
+def test_no_route_uses_a_right_behind_an_edit_that_the_leader_has_not_applied(scene, place, edit):
+    last_index = scene.state
+    leader = place(scene, [EDITS[edit]])
+    scene.submit(LATER_WRITE, node=leader)
+    started = scene.start_all([(route, case) for route, case in REQUESTS if case.right in ("read", "write")], leader)
+    scene.traffic.release()
+    for route, case, connection in started:
+        response = scene.response_on(connection)
+        changes_nothing = route == "POST /undo" and response.code == 200 and not response.json["revisions"]
+        assert response.code == 403 or changes_nothing or not is_write(route, case), (case, response)
+    scene.run_briefly()
+    for _route, case, connection in started:
+        assert_nothing_shown(connection, case)
+    appended = [
+        each for each in scene.commands_after(last_index, leader) if getattr(unwrapped(each), "edits", None) != ()
+    ]
+    assert [each for each in appended if not is_housekeeping(each)] == [EDITS[edit], LATER_WRITE]
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("edit", EDITS)
+def test_no_route_of_a_lagging_follower_shows_a_write_behind_an_edit(scene, edit):
+    lag = hold_entries(scene.world)
+    scene.world.apply(EDITS[edit], LATER_WRITE, Put("app/later", NEW_VALUE, lease=scene.leases["app/"]))
+    later = RightsCase("read", f"/undo?revision={scene.world.revision() - 1}&dry_run&partial")
+    started = scene.start_all([*REQUESTS, *PROBES, ("POST /undo", later)], "follower")
+    waiting = [(case, connection) for _route, case, connection in started if not connection.transport.value()]
+    lag.end()
+    for case, connection in waiting:
+        response = scene.response_on(connection)
+        assert response.code == 403 or case.right not in ("read", "write"), (case, response)
     scene.run_briefly()
     for _route, case, connection in started:
         assert_nothing_shown(connection, case)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from minicloud.kv.commands import CreateToken, Delete, SetRule
+from minicloud.kv.commands import Delete, SetRule
 from tests.unit.web.credentials import BEARER, JSON, TOKEN
 
 pytestmark = [pytest.mark.forwarding, pytest.mark.own_cluster]
@@ -126,14 +126,10 @@ def test_only_a_new_rule_needs_a_closed_prefix(world, node):
         ({"prefixes": ["a/", "shop"]}, 400),
         ({"read_prefixes": ["shop"]}, 400),
         ({"prefixes": ["session:", "job-"]}, 200),
-        ({"replaces": "old"}, 200),
-        ({"replaces": "old", "prefixes": ["shop"]}, 200),
-        ({"replaces": "old", "prefixes": ["shop", "a/"]}, 400),
     ],
 )
-def test_only_new_rights_of_a_token_need_closed_prefixes(make_world, fields, status):
+def test_a_token_needs_closed_prefixes(make_world, fields, status):
     world = make_world(auth_token=TOKEN, auth_reads=True)
-    world.apply(CreateToken("old", bytes(32), prefixes=("shop",)))
     for target, name, expected in (("/tokens", "new", status), ("/tokens?raw_prefix", "raw", 200)):
         assert world.ask("POST", target, BEARER | JSON, json.dumps({"name": name, **fields}).encode()).code == expected
 

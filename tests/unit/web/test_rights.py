@@ -12,7 +12,7 @@ from minicloud.web.rights import authorize
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import session_id
 from tests.sim.stage import settle
-from tests.unit.web.credentials import BEARER, JSON, new_token
+from tests.unit.web.credentials import BEARER, JSON, new_heir
 from tests.unit.web.guarded_routes import (
     CASES,
     DECLARED,
@@ -172,7 +172,7 @@ def test_a_mixed_token_cannot_delete_what_it_only_reads_by_revoking_an_inherited
     ask = stage.world.ask
     lease = ask("POST", "/leases?ttl=1d", stage.writer).json["id"]
     assert ask("PUT", f"/kv/shared/leased?lease={lease}", stage.writer, b"x").code == 200
-    heir = new_token(stage.world, f"heir-{node}", replaces="writer", prefixes=["app/"], read_prefixes=["shared/"])
+    heir = new_heir(stage.world, f"heir-{node}", of="writer", prefixes=["app/"], read_prefixes=["shared/"])
     settle(stage.world.cluster)
     assert ask("GET", f"/leases/{lease}", heir, node=node).json["keys"] == ["shared/leased"]
     assert ask("DELETE", f"/leases/{lease}", heir, node=node).json["right"] == "write"

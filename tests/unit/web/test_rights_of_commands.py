@@ -53,9 +53,9 @@ KEYS = ("app/k", "shared/k", "zoo/k")
 ALLOWED = None
 
 
-def store_with(lease=OWN_LEASE, keys=()):
+def store_with(lease=OWN_LEASE, keys=(), token=APP):
     tokens = Tokens()
-    tokens.load(APP)
+    tokens.load(token)
     leases = SimpleNamespace(get={lease.id: lease}.get, keys_of={lease.id: keys}.get)
     return SimpleNamespace(tokens=tokens, leases=leases, revision=REVISION)
 
@@ -75,7 +75,8 @@ def right_missed_by(check, *arguments):
 
 
 def missing_right(token, command, store=None):
-    return right_missed_by(rights.authorize, store or store_with(), request_of(token), command)
+    store = SimpleNamespace(**vars(store or store_with()) | {"tokens": store_with(token=token or APP).tokens})
+    return right_missed_by(rights.authorize, store, request_of(token), command)
 
 
 def amid(allowed, part):
@@ -164,6 +165,7 @@ def test_a_refusal_tells_the_client_its_rights():
     assert refusal.value.extra == {
         "right": "write",
         "token_name": "app",
+        "token_edited": False,
         "read_only": False,
         "prefixes": ("app/",),
         "read_prefixes": ("shared/",),

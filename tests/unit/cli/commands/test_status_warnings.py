@@ -62,7 +62,7 @@ def test_only_the_administrator_learns_which_token_expires(network, cloudctl, mo
     assert found["auth_token_expires_in_seconds short"] == pytest.approx(3600, abs=60)
     assert (found["auth_tokens_expiring"], found["auth_reads_enabled"]) == (0, 1)
 
-    left_s = {"shop": 2 * DAY_S, "bank": 62 * DAY_S, "visitor": 1, "shop-2": 30 * DAY_S}
+    left_s = {"shop": 2 * DAY_S, "bank": 62 * DAY_S, "visitor": 1}
     monkeypatch.setattr(world.node(), "ends_in", lambda token: left_s.get(token.name))
     assert warnings(cloudctl) == {"token_expires": "The token 'shop' expires in 2d 0h."}
     checked = cloudctl("status", "--check")
@@ -72,7 +72,8 @@ def test_only_the_administrator_learns_which_token_expires(network, cloudctl, mo
     assert b"shop" not in world.ask("GET", "/events?format=json").body
     assert metrics(world)["auth_tokens_expiring"] == 1
 
-    cloudctl("token", "create", "shop-2", "--replaces", "shop")
+    monkeypatch.delattr(world.node(), "ends_in")
+    cloudctl("token", "rotate", "shop", "--grace", "1h")
     assert warnings(cloudctl) == {}
 
 

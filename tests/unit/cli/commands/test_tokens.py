@@ -1,6 +1,7 @@
 """``cloudctl token`` and the client's methods for tokens, with the real routes of scripted nodes."""
 
 import json
+from datetime import datetime
 
 import pytest
 from twisted.internet.defer import succeed
@@ -12,6 +13,7 @@ from tests.support.scripted_servers import Network
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.real_routes import simulated_cluster
 
 ADMIN = "of-the-administrator"
 
@@ -29,6 +31,10 @@ def serve(network: Network, auth_token: str) -> StandInCluster:
 def cluster(network: Network, monkeypatch: pytest.MonkeyPatch, _no_environment: None) -> StandInCluster:
     monkeypatch.setenv("AUTH_TOKEN", ADMIN)
     return serve(network, ADMIN)
+
+
+def rights_in_list(cloudctl: Cloudctl) -> list[str]:
+    return ["\t".join(line.split("\t")[:4]) for line in cloudctl("token", "list").out.decode().splitlines()]
 
 
 def test_the_output_of_create_is_a_token_file(cluster: StandInCluster, cloudctl: Cloudctl, tmp_path) -> None:
@@ -56,13 +62,13 @@ def test_the_try_of_an_open_read_does_not_use_the_token_file(
 def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
     cloudctl("token", "create", "shop", "--prefix", "a/", "--prefix", "b/", "--ttl", "1h")
     created = json.loads(cloudctl("token", "create", "audit", "--read-only", "-o", "json").out)
-    assert cloudctl("token", "list").out.decode().splitlines() == [
+    assert rights_in_list(cloudctl) == [
         "name\trights\tprefixes\texpires in at most",
         "audit\tread\t(all keys)\tnever",
         "shop\tread, write\ta/ b/\t1h 0m",
     ]
     assert created.pop("token").startswith("mc_")
-    assert json.loads(cloudctl("-o", "json", "token", "list").out)["tokens"][0] == created
+    assert json.loads(cloudctl("-o", "json", "token", "list").out)["tokens"][0].items() >= created.items()
 
 
 def test_a_token_reads_some_prefixes_and_writes_others(cluster: StandInCluster, cloudctl: Cloudctl, tmp_path) -> None:
@@ -73,13 +79,11 @@ def test_a_token_reads_some_prefixes_and_writes_others(cluster: StandInCluster, 
     assert cloudctl("get", "b/1", *own).out == b"setting"
     assert cloudctl("put", "run/1", "x", *own).status == 0
     assert "only read those that begin with 'a/' or 'b/'" in cloudctl("put", "b/1", "x", *own).err
-    cloudctl("token", "create", "shop-2", "--replaces", "shop")
     cloudctl("token", "create", "viewer", "--read-prefix", "a/")
     cloudctl("token", "create", "nightly", "--backup")
-    assert cloudctl("token", "list").out.decode().splitlines()[1:] == [
+    assert rights_in_list(cloudctl)[1:] == [
         "nightly\tread, backup\t(all keys)\tnever",
         "shop\tread, write\trun/ (read only: a/ b/)\tnever",
-        "shop-2\tread, write\trun/ (read only: a/ b/)\tnever",
         "viewer\tread\ta/\tnever",
     ]
 
@@ -90,18 +94,30 @@ def test_rights_that_would_not_be_as_meant_are_refused_or_named(cluster: StandIn
     covered = cloudctl("token", "create", "a", "--prefix", "shop/", "--read-prefix", "shop/config/")
     assert (covered.status, covered.out) == (1, b"")
     assert "could still write 'shop/config/'" in covered.err
-    cloudctl("token", "create", "viewer", "--read-prefix", "a/")
-    heir = ("token", "create", "heir", "--replaces", "viewer", "--prefix", "a/", "-o", "json")
-    unclear = cloudctl(*heir)
-    assert (unclear.status, "--read-only or --read-write" in unclear.err) == (1, True)
-    assert cloudctl(*heir, "--read-write", "--read-only").status == 2
-    assert json.loads(cloudctl(*heir, "--read-write").out)["read_only"] is False
+
+
+@pytest.mark.parametrize("words", [("--replaces", "old"), ("--read-write", "--replaces", "old")])
+def test_a_replacement_is_refused_with_the_new_commands(cloudctl: Cloudctl, words: tuple[str, ...]) -> None:
+    refused = cloudctl("token", "create", "new", *words)
+    assert (refused.status, "token rotate" in refused.err, "token edit" in refused.err) == (2, True, True)
+
+
+def test_the_client_refuses_a_replacement_with_the_new_methods(network: Network) -> None:
+    with pytest.raises(TypeError, match=r"rotate_token.*edit_token"):
+        network.result(network.client(SERVER).create_token("new", replaces="old"))
+
+
+def test_a_token_for_one_lock_is_told_what_to_add(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
+    create = ("token", "create", "nightly", "--prefix", "jobs/nightly")
+    advice = cloudctl(*create).err
+    assert "one key or lock" in advice and "add --raw-prefix" in advice and "upgrade" not in advice
+    assert cloudctl(*create, "--raw-prefix").status == 0
 
 
 @pytest.mark.parametrize("argument", ["prefixes", "read_prefixes"])
 def test_the_client_refuses_an_empty_list_of_prefixes(network: Network, argument: str) -> None:
     with pytest.raises(ValueError, match=f"^{argument}: the list is empty"):
-        network.result(network.client(SERVER).create_token("new", replaces="old", **{argument: iter([])}))
+        network.result(network.client(SERVER).create_token("new", **{argument: iter([])}))
 
 
 @pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])
@@ -120,15 +136,32 @@ def test_a_final_comma_is_no_list(cluster: StandInCluster, cloudctl: Cloudctl) -
     assert "is one prefix" not in created.err
 
 
-def test_a_replacement_has_the_old_ttl_unless_another_is_stated(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
-    def lifetime(name: str, *words: str) -> str | None:
-        created = cloudctl("token", "create", name, "--replaces", "hour", "-o", "json", *words)
-        return json.loads(created.out)["expires_in"]
+@pytest.mark.medium
+def test_a_token_is_edited_rotated_and_listed(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, tmp_path, _no_environment: None
+) -> None:
+    def edit(*words: str) -> str:
+        return cloudctl("token", "edit", "shop", *words).out.decode().strip()
 
-    cloudctl("token", "create", "hour", "--ttl", "1h")
-    assert [lifetime("a"), lifetime("b", "--ttl", "2h"), lifetime("c", "--ttl", "never")] == ["3600s", "7200s", None]
-    assert "'d' expires in 1h 0m" in cloudctl("token", "create", "d", "--replaces", "hour").err
-    assert cloudctl("token", "create", "other", "--replaces", "unknown").status == 3
+    simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    cloudctl("token", "create", "shop", "--prefix", "a/")
+    assert (
+        edit("--add-prefix", "b/", "--add-read-prefix", "c", "--raw-prefix")
+        == "shop: read, write; a/ b/ (read only: c)"
+    )
+    assert edit("--remove-prefix", "a/", "--read-only") == "shop: read; b/ c"
+    assert edit("--read-write") == "shop: read, write; b/ (read only: c)"
+    for words in (("edit", "shop"), ("edit", "shop", "--read-only", "--read-write"), ("rotate", "shop")):
+        assert cloudctl("token", *words).status == 2
+
+    rotated = cloudctl("token", "rotate", "shop", "--grace", "2h", "--ttl", "1d")
+    assert "The earlier secrets end within 2h 0m. The token expires in 1d 0h." in rotated.err
+    (tmp_path / "token").write_bytes(rotated.out)
+    assert cloudctl("token", "list").out.decode().splitlines()[1].split("\t")[5:] == ["never", "2h 0m"]
+    assert cloudctl("put", "b/1", "x", "--token-file", str(tmp_path / "token")).status == 0
+    assert "have ended" in cloudctl("token", "rotate", "shop", "--grace", "0").err
+    created, used, graces = cloudctl("token", "list").out.decode().splitlines()[1].split("\t")[4:]
+    assert (datetime.fromisoformat(created) <= datetime.fromisoformat(used), graces) == (True, "-")
 
 
 def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Cloudctl) -> None:

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.medium
 FOLDER = Path("app")
 TOKEN = FOLDER / "token"
 CREATE = ("token", "create", "shop", "--to", "app")
-REPLACE = ("token", "create", "shop-2", "--replaces", "shop", "--to", "app")
+REPLACE = ("token", "rotate", "shop", "--grace", "0", "--to", "app")
 
 
 @pytest.fixture(autouse=True)
@@ -98,13 +98,13 @@ def test_a_folder_with_the_users_files_is_not_hidden_from_git(cloudctl: Cloudctl
     assert sorted(files()) == ["main.py", "servers", "token"]
 
 
-def test_a_taken_name_leads_to_replaces(cloudctl: Cloudctl) -> None:
+def test_a_taken_name_leads_to_rotate(cloudctl: Cloudctl) -> None:
     cloudctl("token", "create", "shop")
     refused = cloudctl(*CREATE)
     assert refused.status == 4
-    assert "--replaces" in refused.err
+    assert "token rotate" in refused.err
     assert b"in the new client folder app" in cloudctl(*REPLACE).out
-    assert author_of_a_write(cloudctl) == "shop-2"
+    assert author_of_a_write(cloudctl) == "shop"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
@@ -123,30 +123,39 @@ def test_a_replacement_changes_only_the_secret(cloudctl: Cloudctl, encoding: str
     assert (new.st_mode, new.st_uid, new.st_gid) == (old.st_mode, old.st_uid, old.st_gid)
     assert files() == old_files | {"token": TOKEN.read_bytes()}
     assert "# for the shop" in TOKEN.read_text(encoding="utf-8")
-    assert author_of_a_write(cloudctl) == "shop-2"
-    assert names(cloudctl) == ["shop", "shop-2"]
+    assert author_of_a_write(cloudctl) == "shop"
+    assert files() != old_files
 
 
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("present", ["heir", ADMIN_TOKEN, "mc_unknown", "two words", ""])
+@pytest.mark.parametrize("present", ["other", ADMIN_TOKEN, "unknown", "two words", ""])
 def test_a_replacement_leaves_every_other_token(cloudctl: Cloudctl, present: str) -> None:
     cloudctl(*CREATE)
-    heir = Path(token_file(cloudctl, Path(), "heir", "--replaces", "shop")).read_text()
-    TOKEN.write_text(heir if present == "heir" else present)
+    own = TOKEN.read_text()
+    other = Path(token_file(cloudctl, Path(), "other")).read_text()
+    TOKEN.write_text(other if present == "other" else present)
     before = files()
     assert cloudctl(*REPLACE).status in (1, 2)
     assert files() == before
-    assert names(cloudctl) == ["heir", "shop"]
+    TOKEN.write_text(own)
+    assert author_of_a_write(cloudctl) == "shop"
 
 
-def test_a_folder_with_a_revoked_token_is_told_how_to_get_a_new_one(cloudctl: Cloudctl) -> None:
+def test_an_ended_secret_is_replaced_only_in_a_folder_for_this_cluster(cloudctl: Cloudctl) -> None:
     cloudctl(*CREATE)
-    cloudctl("token", "revoke", "shop")
-    assert f"delete {TOKEN}" in cloudctl(*REPLACE).err
-    TOKEN.unlink()
-    done = cloudctl("token", "create", "shop-2", "--to", "app")
-    assert (done.status, done.err) == (0, "")
-    assert author_of_a_write(cloudctl) == "shop-2"
+    cloudctl("token", "rotate", "shop", "--grace", "0")
+    assert cloudctl(*REPLACE).status == 0
+    assert author_of_a_write(cloudctl) == "shop"
+    TOKEN.write_text("mc_unknown")
+    (FOLDER / "servers").write_text("another-cluster:9001")
+    before = files()
+    assert (cloudctl(*REPLACE).status, files()) == (1, before)
+
+
+def test_a_rotation_is_no_use_of_the_token(cloudctl: Cloudctl) -> None:
+    cloudctl(*CREATE)
+    assert cloudctl(*REPLACE).status == 0
+    assert json.loads(cloudctl("token", "list", "-o", "json").out)["tokens"][0]["last_used"] is None
 
 
 def test_a_replacement_on_a_full_disk_keeps_the_old_token(cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -158,5 +167,5 @@ def test_a_replacement_on_a_full_disk_keeps_the_old_token(cloudctl: Cloudctl, mo
     monkeypatch.setattr(os, "fsync", fail)
     failed = cloudctl(*REPLACE)
     assert failed.status == 1
-    assert "'shop-2' was created, but not saved" in failed.err
+    assert "the new secret of the token 'shop' was not saved" in failed.err
     assert files() == before

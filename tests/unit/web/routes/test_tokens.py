@@ -11,12 +11,11 @@ from minicloud.kv.commands import CreateToken, Put, RevokeToken
 from minicloud.node import node as node_module
 from minicloud.raft.messages import AppendEntries
 from minicloud.web.limits import MAX_IMPORTED_KEYS
-from tests.sim.formats import world_in_upgrade
 from tests.sim.stage import Traffic, elect, fall_behind, isolate, rejoin, settle, world_of
 from tests.support.memory_http import dechunk, encode_request
 from tests.support.world import RealWorld, hold_entries
 from tests.unit.web.backups import EMPTY
-from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
+from tests.unit.web.credentials import BEARER, JSON, TOKEN, edit, new_token, rotate
 from tests.unit.web.watchers import Watcher
 
 NDJSON = {"Accept": "application/x-ndjson", "Content-Type": "application/x-ndjson"}
@@ -41,7 +40,8 @@ def test_a_token_is_created_listed_and_revoked(world, node):
     assert response["Cache-Control"] == "no-store"
     assert (created["prefixes"], created["read_only"], created["expires_in"]) == (["a/", "ключ/"], True, "3600s")
     (listed,) = world.ask("GET", "/tokens", BEARER, node=node).json["tokens"]
-    assert listed == created | {"expires_in": listed["expires_in"]}
+    uses = {"last_used": None, "known_since": created["created"], "uncounted": []}
+    assert listed == created | uses | {"expires_in": listed["expires_in"]}
     assert secret.encode() not in repr(list(world.node().store.tokens)).encode()
     assert world.ask("POST", "/tokens", BEARER | JSON, b'{"name":"app"}', node=node).problem == "token_exists"
     revoke(world, node=node)
@@ -58,43 +58,19 @@ NO_LIMITS = {"read_only": False, "prefixes": [], "read_prefixes": [], "backup": 
 
 @pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
-    ("old", "asked", "stored"),
+    ("asked", "stored"),
     [
-        (None, MIXED, MIXED),
-        (None, {"read_prefixes": ["a/", "a/"]}, {"read_only": True, "prefixes": ["a/"]}),
-        (None, MIXED | {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
-        (None, {"backup": True}, {"read_only": True, "backup": True}),
-        (MIXED, {}, MIXED),
-        (MIXED, {"prefixes": ["b/"]}, {"prefixes": ["b/"]}),
-        (MIXED, {"read_prefixes": ["b/"]}, {"read_only": True, "prefixes": ["b/"]}),
-        (MIXED, {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
-        ({"read_only": True}, MIXED, MIXED),
-        ({"read_prefixes": ["a/"]}, {"read_write": True}, {"prefixes": ["a/"]}),
-        ({"read_prefixes": ["a/"]}, {"read_only": False}, {"read_only": True, "prefixes": ["a/"]}),
-        ({"backup": True}, {"read_only": True}, {"read_only": True}),
-        ({"read_only": True}, {"backup": True}, {"read_only": True, "backup": True}),
-        ({"backup": True}, {}, {"read_only": True, "backup": True}),
-        ({"backup": True}, {"prefixes": ["b/"], "read_only": True}, {"read_only": True, "prefixes": ["b/"]}),
+        (MIXED, MIXED),
+        ({"read_prefixes": ["a/", "a/"]}, {"read_only": True, "prefixes": ["a/"]}),
+        (MIXED | {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
+        ({"backup": True}, {"read_only": True, "backup": True}),
     ],
 )
-def test_a_token_gets_the_rights_that_are_asked_for_or_inherited(world, old, asked, stored):
-    if old is not None:
-        new_token(world, "old", **old)
-        asked = asked | {"replaces": "old"}
+def test_a_token_gets_the_rights_that_are_asked_for(world, asked, stored):
     created = world.ask("POST", "/tokens", BEARER | JSON, json.dumps({"name": "new", **asked}).encode()).json
     listed = world.ask("GET", "/tokens", BEARER).json["tokens"][0]
     for document in (created, listed):
         assert {name: document[name] for name in NO_LIMITS} == NO_LIMITS | stored
-
-
-def test_the_rights_of_format_8_wait_for_the_last_member(monkeypatch):
-    cluster = world_in_upgrade(monkeypatch, "n3")
-    elect(cluster, "n1")
-    world = RealWorld(cluster, auth_token=TOKEN)
-    for rights in (MIXED, {"backup": True}):
-        body = json.dumps({"name": "app", **rights}).encode()
-        assert world.ask("POST", "/tokens", BEARER | JSON, body).problem == "upgrade_needed"
-    new_token(world, "app", read_prefixes=["a/"])
 
 
 @pytest.mark.parametrize(
@@ -279,7 +255,7 @@ def test_a_revocation_ends_all_open_requests_before_they_see_a_later_write(world
     assert watcher.events() == []
     assert dechunk(watcher.received.partition(b"\r\n\r\n")[2])[1], "the stream has ended"
     assert [each.response(1).problem for each in (poll, upload, importing)] == ["unauthorized"] * 3
-    assert poll.response().json["detail"] == "The token 'app' was revoked, or has expired."
+    assert poll.response().json["detail"] == "The token 'app' was revoked, or has expired, or has a new secret."
     assert blocked.response().code == 403
     assert export.transport.aborted
     upload.send(b"y")
@@ -392,25 +368,34 @@ def create(world, **body):
 
 
 def test_a_token_gets_no_rights_by_accident(world):
-    new_token(world, "viewer", read_prefixes=["a/"])
     for body in (
         {"prefixes": []},
         {"read_prefixes": []},
         {"prefixes": [], "read_only": True},
         {"prefixes": [], "backup": True},
-        {"replaces": "viewer", "prefixes": ["a/"]},
-        {"replaces": "viewer", "read_write": True, "read_only": True},
     ):
         assert create(world, **body).problem == "bad_body", body
     assert "upgrade" in create(world, prefixes=[]).json["detail"], "cloudctl 0.19 sends that for all keys"
 
 
-def test_while_reads_are_open_by_default_a_limited_token_can_only_be_rotated(make_world):
+@pytest.mark.parametrize("fields", [{"replaces": "old", "read_write": False}, {"read_write": True}])
+def test_a_replacement_is_refused_with_the_new_commands(make_scripted, fields):
+    refused = create(make_scripted(auth_token=TOKEN), **fields).json
+    assert (refused["code"], "token rotate" in refused["detail"], "token edit" in refused["detail"]) == (
+        "bad_body",
+        True,
+        True,
+    )
+
+
+def test_while_reads_are_open_by_default_a_token_gets_no_new_prefix(make_world):
     world = make_world(auth_token=TOKEN, auth_reads=None)
     world.apply(CreateToken("old", bytes(32), prefixes=("a/",)))
-    for body in ({"prefixes": ["a/"]}, {"read_prefixes": ["a/"]}, {"replaces": "old", "prefixes": ["b/"]}):
+    for body in ({"prefixes": ["a/"]}, {"read_prefixes": ["a/"]}):
         assert create(world, **body).problem == "open_reads", body
-    new_token(world, "rotated", replaces="old")
+    assert edit(world, "old", add_prefixes=["b/"]).problem == "open_reads"
+    assert edit(world, "old", read_only=True).code == 200
+    rotate(world, "old", 0)
     new_token(world, "audit", read_only=True)
 
 

@@ -1,0 +1,173 @@
+"""Finds out when each token was last used.
+
+A request only adds its token to a set. Each node keeps the times in its memory, and two nodes can
+*exchange* them, after which both know the later time of each token. A node exchanges
+
+- with all members before it lists the tokens, so that the list is up to date;
+- with the leader if the store lacks a token's first use, or is SAVE_MS behind its last use. The
+  leader then logs that use, so that it survives restarts.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import Deferred, gatherResults
+
+from minicloud.common.durations import DEFAULT_TIMEOUT_S
+from minicloud.common.json_lines import Count
+from minicloud.common.tasks import NamedTasks, RepeatingTask
+from minicloud.http.outgoing.fetch import MAX_DOCUMENT_BYTES
+from minicloud.http.outgoing.sender import RequestFailed, Sender
+from minicloud.http.server import Server
+from minicloud.kv.commands import RecordUses
+from minicloud.kv.tokens import Token
+from minicloud.node.errors import NodeError
+from minicloud.node.node import Node
+from minicloud.raft.configuration import Member
+from minicloud.web.middleware.access import MEMBER_PROOF, AccessControl
+from minicloud.web.request import KvRequest
+from minicloud.web.route_config import WebSettings
+from minicloud.wire.handshake import ROTATION_FORMAT
+
+USES_PATH = "/raft/token-uses"
+
+# A token that is in constant use costs one entry in this time, and a restart forgets no more.
+SAVE_MS = 12 * 3600 * 1000
+
+# How often a node notes the time of the recent uses.
+TICK_S = 1.0
+
+# The shortest time between two attempts to save, so that one entry covers many tokens.
+SAVE_PAUSE_S = 3.0
+
+# A list of tokens waits this long for a silent member. Clients try another node after 2 s.
+EXCHANGE_TIMEOUT_S = 1.0
+
+
+class UsesDocument(msgspec.Struct):
+    """What one member knows about the uses of tokens."""
+
+    node_id: str
+    """The member that sends this document."""
+    uses: list[tuple[Count, Count]]
+    """Pairs of a token's ``create_revision`` and its last use, as a Unix time in milliseconds."""
+    counts_reads: bool
+    """Whether reads on this member need a token."""
+
+
+class TokenUses:
+    def __init__(
+        self, node: Node, settings: WebSettings, server: Server, access: AccessControl, sender: Sender, reactor: Any
+    ) -> None:
+        self._node = node
+        self._settings = settings
+        self._server = server
+        self._access = access
+        self._sender = sender
+        self._now = reactor.seconds
+        # Both collections identify a token by its ``create_revision``.
+        self.recent: set[int] = set()
+        self._used_ms: dict[int, int] = {}
+        self._next_save_s = 0.0
+        self._ticks = RepeatingTask(self._tick, TICK_S, "noting the uses of tokens", reactor)
+        self._tasks = NamedTasks()
+
+    def start(self) -> None:
+        if self._settings.auth_token:
+            self._ticks.start(now=False)
+
+    def stop(self) -> None:
+        self._ticks.stop()
+        self._tasks.cancel()
+
+    def last_ms(self, token: Token) -> int:
+        """Return the Unix time of the last use that this node knows of, or 0."""
+        return max(token.used_ms, self._used_ms.get(token.create_revision, 0))
+
+    def document(self) -> UsesDocument:
+        self._note_recent()
+        return UsesDocument(self._node.node_id, list(self._used_ms.items()), bool(self._settings.auth_reads))
+
+    def merge(self, document: UsesDocument) -> None:
+        for token_id, used_ms in document.uses:
+            self._used_ms[token_id] = max(used_ms, self._used_ms.get(token_id, 0))
+
+    async def gather(self) -> list[str]:
+        """Learn what all members know. Return each reason why uses may still be missing."""
+        others = [each for each in self._node.committed_configuration.members if each.node_id != self._node.node_id]
+        own = self.document()
+        answers = await gatherResults([Deferred.fromCoroutine(self._exchange(each, own)) for each in others])
+        gaps = [
+            f"{member.node_id} is down, or runs an older version"
+            for member, answer in zip(others, answers, strict=True)
+            if answer is None
+        ]
+        if not all(each.counts_reads for each in (own, *answers) if each is not None):
+            gaps.append("reads need no token, because auth_reads is off")
+        return gaps
+
+    async def _exchange(self, member: Member, own: UsesDocument) -> UsesDocument | None:
+        if not member.http_addr:
+            return None
+        url = f"{self._settings.scheme}://{member.http_addr}{USES_PATH}"
+        headers = [("Content-Type", b"application/json")]
+        headers += [(MEMBER_PROOF.decode("ascii"), proof) for proof in self._access.member_proofs[:1]]
+        try:
+            response = await self._sender.fetch(
+                "POST",
+                url,
+                headers,
+                msgspec.json.encode(own),
+                timeout_s=EXCHANGE_TIMEOUT_S,
+                max_bytes=MAX_DOCUMENT_BYTES,
+            )
+            answer = msgspec.json.decode(response.body, type=UsesDocument)
+        except (RequestFailed, ValueError, RecursionError):
+            return None
+        if answer.node_id != member.node_id:
+            return None
+        self.merge(answer)
+        return answer
+
+    def _note_recent(self) -> None:
+        """Give the present time to the recent uses. An open request, such as a watch, is one."""
+        store = self._node.store
+        existing = {token.create_revision for token in store.tokens}
+        if existing:
+            for connection in self._server.connections:
+                request = connection.lasting_request
+                if isinstance(request, KvRequest) and request.token is not None:
+                    self.recent.add(request.token.create_revision)
+        noted = self._used_ms | dict.fromkeys(self.recent, int(self._node.wall_s() * 1000))
+        self.recent.clear()
+        # Another member may know a token that this node's store does not have yet.
+        self._used_ms = {each: at_ms for each, at_ms in noted.items() if each in existing or each > store.revision}
+
+    def _tick(self) -> None:
+        self._note_recent()
+        node = self._node
+        if self._now() < self._next_save_s or node.cluster_format < ROTATION_FORMAT or node.is_behind:
+            return
+        unsaved = [token for token in node.store.tokens if self._is_unsaved(token)]
+        if node.leader_id == node.node_id:
+            if unsaved or not all(token.known_since_ms for token in node.store.tokens):
+                self._tasks.begin("save", self._save, unsaved)
+        elif unsaved and (leader := node.committed_configuration.get(node.leader_id or "")) is not None:
+            self._tasks.begin("save", self._report, leader)
+
+    def _is_unsaved(self, token: Token) -> bool:
+        used_ms = self.last_ms(token)
+        return used_ms >= token.used_ms + SAVE_MS if token.used_ms else bool(used_ms)
+
+    async def _report(self, leader: Member) -> None:
+        self._next_save_s = self._now() + SAVE_PAUSE_S
+        await self._exchange(leader, self.document())
+
+    async def _save(self, tokens: list[Token]) -> None:
+        self._next_save_s = self._now() + SAVE_PAUSE_S
+        uses = tuple((token.create_revision, self.last_ms(token)) for token in tokens)
+        with suppress(NodeError):  # A later tick tries again.
+            await self._node.propose(RecordUses(max(1, int(self._node.wall_s() * 1000)), uses), DEFAULT_TIMEOUT_S)

@@ -1,0 +1,70 @@
+"""What ``GET /tokens`` knows about the creation and the last use of each token."""
+
+from datetime import datetime
+
+import pytest
+
+from minicloud.web.tokens.uses import SAVE_MS, SAVE_PAUSE_S, TICK_S
+from tests.unit.web.credentials import TOKEN, listed, new_token, record_uses
+from tests.unit.web.watchers import Watcher
+
+pytestmark = pytest.mark.medium(but_first=1)
+
+SAVED_TICKS = int(SAVE_PAUSE_S / TICK_S) + 4
+
+
+@pytest.fixture
+def world(make_world):
+    return make_world(auth_token=TOKEN, auth_reads=True)
+
+
+def last_use_s(world, name, node="leader"):
+    return datetime.fromisoformat(listed(world, node)[name]["last_used"]).timestamp()
+
+
+def test_a_use_on_any_node_shows_on_every_node(world):
+    app = new_token(world, "app")
+    new_token(world, "idle")
+    assert world.ask("GET", "/kv/a", app, node="follower").code == 404
+    assert last_use_s(world, "app", "other") == pytest.approx(world.node("follower").wall_s(), abs=1)
+    idle = listed(world)["idle"]
+    assert (idle["last_used"], idle["known_since"], idle["uncounted"]) == (None, idle["created"], [])
+    assert datetime.fromisoformat(idle["created"]).timestamp() == pytest.approx(world.node().wall_s(), abs=1)
+
+
+def test_an_open_watch_is_a_use(world):
+    Watcher(world, "", "follower", new_token(world, "app"))
+    world.pass_time(5)
+    assert last_use_s(world, "app") == pytest.approx(world.node("follower").wall_s(), abs=1)
+
+
+def test_only_the_first_use_and_one_in_half_a_day_are_logged(world, node, monkeypatch):
+    def saved_after_a_read():
+        world.ask("GET", "/kv/a", app, node=node)
+        for _ in range(SAVED_TICKS):
+            world.pass_time(TICK_S)
+            world.network.settle()
+        return world.node("other").store.tokens.get("app").used_ms
+
+    record_uses(world)
+    app = new_token(world, "app")
+    first_ms = saved_after_a_read()
+    revision = world.revision()
+    assert (first_ms > 0, saved_after_a_read(), world.revision()) == (True, first_ms, revision)
+    monkeypatch.setattr(world.node(node), "wall_s", lambda: (first_ms + SAVE_MS) / 1000 + 1)
+    assert saved_after_a_read() > first_ms + SAVE_MS
+
+
+def test_no_token_is_called_unused_while_a_member_is_silent(world):
+    new_token(world, "app")
+    silent = world.id_of("other")
+    del world.network.servers[world.member("other").http_addr]
+    app = listed(world)["app"]
+    assert (app["known_since"], app["uncounted"]) == (None, [f"{silent} is down, or runs an older version"])
+
+
+def test_no_token_is_called_unused_while_reads_are_open(make_world):
+    world = make_world(auth_token=TOKEN, auth_reads=False)
+    new_token(world, "app")
+    app = listed(world)["app"]
+    assert (app["known_since"], app["uncounted"]) == (None, ["reads need no token, because auth_reads is off"])
