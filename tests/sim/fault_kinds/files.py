@@ -172,6 +172,7 @@ def deleted_file(run: Run, fault: Fault) -> Undo:
     path = Random(fault.amount).choice(list(_needed_files(process)))
     world.note("loses", process.node_id, path)
     disk.files.lose(path)
+    disk.damaged_paths.add(path)  # A verification may miss the file before the folder's check does.
     disk.has_hidden_damage = True
     run.lose_data(process.node_id)
 
