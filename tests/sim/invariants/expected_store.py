@@ -26,6 +26,9 @@ FASTEST_CLOCK = 1.03
 ELECTION_DELAY_S = 1.0
 """How much later a key may expire for each election."""
 
+MAX_FAILED_ELECTIONS = 10
+"""If a term is further ahead of the one before, a start has skipped terms."""
+
 LATE_S = 0.5
 """How late a key may expire without an election."""
 
@@ -48,7 +51,8 @@ class ExpectedStore:
         self._led_s = 0.0
         """For how long the cluster has had a working leader."""
         self._led_at: dict[int, tuple[float, int]] = {}
-        """That time and the term of each entry, by revision."""
+        """That time and the number of elections before each entry, by revision."""
+        self._term = self._elections = 0
         self._last: tuple[float, int] | None = None
         """When the newest entry was applied, and its term. None if the leader could not have proposed an Expire then."""
 
@@ -116,11 +120,13 @@ class ExpectedStore:
         if is_working and self._last is not None and self._last[1] == entry.term:
             self._led_s += min(now_s - self._last[0], MAX_GAP_S)
         self._last = (now_s, entry.term) if is_working else None
-        self._led_at[self.model.revisions[-1]] = self._led_s, entry.term
+        self._elections += min(entry.term - self._term, MAX_FAILED_ELECTIONS)
+        self._term = entry.term
+        self._led_at[self.model.revisions[-1]] = self._led_s, self._elections
         for key, record in self.model.timed().items():
-            began_s, term = self._led_at[record.ttl_revision]
+            began_s, earlier_elections = self._led_at[record.ttl_revision]
             age_s = (self._led_s - began_s) / FASTEST_CLOCK
-            elections = entry.term - term
+            elections = self._elections - earlier_elections
             if age_s > record.ttl_ms / 1000 + LATE_S + elections * ELECTION_DELAY_S:
                 detail = f"{key} of {record.ttl_ms} ms is there after {age_s:.3f} s and {elections} elections"
                 raise Violation("keys expire in time", f"{process.name}: {detail}")

@@ -213,6 +213,7 @@ def test_a_new_leader_probes_and_then_sends_a_snapshot():
     world, traffic = follower_behind(leads_since_before=False)
     before, _ = check_catch_up(world, traffic)
     leader = leader_of(world).raft
-    assert before, "a probe"
-    assert all(sent.message.prev_log_index >= leader.log.base_index for sent in before)
+    probes = [each.message for each in before]
+    probes = [each for each in probes if (each.prev_log_index, each.prev_log_term) not in leader.log.term_jumps]
+    assert probes and all(each.prev_log_index >= leader.log.base_index for each in probes)
     check(world)

@@ -31,9 +31,9 @@ def server() -> Lone:
         pytest.param(3, 1, 4, id="an entry that it has"),
         pytest.param(4, 0, 4, id="a probe"),
         pytest.param(1, 3, 4, id="entries on both sides of the commit index"),
-        pytest.param(1, 1, 3, id="an outdated append"),
+        pytest.param(1, 1, 2, id="an outdated append"),
         pytest.param(2, 1, 3, id="an append up to the commit index"),
-        pytest.param(1, 0, 3, id="an outdated probe"),
+        pytest.param(1, 0, 1, id="an outdated probe"),
     ],
 )
 def test_an_append_neither_acknowledges_nor_commits_nor_removes_a_tail_beyond_it(
@@ -41,7 +41,7 @@ def test_an_append_neither_acknowledges_nor_commits_nor_removes_a_tail_beyond_it
 ) -> None:
     append = AppendEntries(TERM, prev_index, 1, entries(prev_index + 1, *[1] * count), commit_index=6, round=7)
     assert server.reply("b", append) == AppendReply(TERM, True, acknowledged, round=7)
-    assert (server.raft.commit_index, server.raft.log.last_index) == (acknowledged, 6)
+    assert (server.raft.commit_index, server.raft.log.last_index) == (max(acknowledged, 3), 6)
     assert not server.effects("batches"), "nothing is written again"
 
 
@@ -63,8 +63,8 @@ def test_the_commit_index_never_goes_back(server: Lone) -> None:
 
 
 @pytest.mark.parametrize("index", [2, 3])
-def test_an_outdated_snapshot_is_acknowledged_only_up_to_the_commit_index(server: Lone, index: int) -> None:
-    assert server.reply("b", chunk(index)) == AppendReply(TERM, True, 3)
+def test_an_outdated_snapshot_is_acknowledged_only_up_to_its_own_index(server: Lone, index: int) -> None:
+    assert server.reply("b", chunk(index)) == AppendReply(TERM, True, index)
     assert not server.effects("chunks")
 
 

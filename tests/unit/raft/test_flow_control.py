@@ -207,7 +207,7 @@ def compacted(through_index: int = 5) -> Lone:
 
 def sending_snapshot(through_index: int = 5) -> Lone:
     server = compacted(through_index)
-    assert appends(server.step("b", rejection(4, 1))) == []
+    assert appends(server.step("b", rejection(4, 1))) == [(5, 0)], "only the entry at which the terms jump is compared"
     assert server.effects("snapshots_wanted") == ["b"]
     return server
 

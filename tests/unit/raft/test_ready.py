@@ -170,9 +170,9 @@ def test_a_candidate_does_not_count_its_own_vote_when_other_effects_are_done() -
     assert [entry.kind for batch in server.effects("batches") for entry in batch.entries] == [EntryKind.NO_OP]
 
 
-@pytest.mark.parametrize(("read_index", "field"), [(1, "read_states"), (0, "reads_aborted")])
+@pytest.mark.parametrize(("read_index", "field"), [(2, "read_states"), (0, "reads_aborted")])
 def test_the_result_of_a_read_is_reported_at_once_and_only_once(read_index: int, field: str) -> None:
-    server = follower()
+    server = follower(TERM, commit_index=2)
     server.raft.read_index(7)
     server.flush()
     for _ in range(2):

@@ -52,13 +52,12 @@ def test_late_repeated_and_reordered_appends_never_truncate_matching_entries(see
     assert network["b"].commit_index == 8
 
 
-def test_an_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
-    """Paper, section 5.3: committed entries are known to match, even after they were compacted."""
+def test_an_append_before_the_commit_index_is_acknowledged_even_after_a_compaction() -> None:
     network = led()
     for number in range(4):
-        index = network.write(b"%d" % number)
+        network.write(b"%d" % number)
     network.take_snapshot("b")
-    assert network.step("b", "a", AppendEntries(2, 2, 2, entries(3, 1), 3)) == [AppendReply(2, True, index)]
+    assert network.step("b", "a", AppendEntries(2, 2, 2, entries(3, 1), 3)) == [AppendReply(2, True, 3)]
     message = AppendEntries(2, 3, 2, entries(4, 4), 3)
     (reply,) = network.step("b", "a", message)
     assert reply == AppendReply(2, True, 7)
