@@ -32,16 +32,17 @@ WRITES = (0, 60, 60, 60)
 LOOK_S = 0.1
 
 
-class _TestCluster(World):
+class CopiedCluster(World):
     """Copies of the real members, with a network and a clock of their own."""
 
     def __init__(self, real: World) -> None:
         super().__init__(evolve(real.settings, voters=0), real.seed)
         self.new_id = real.new_id
         for member in real.configuration.members:
-            disk = self.add_machine(member.node_id).disk
-            disk.restored(real.machines[member.node_id].disk.files.clone())
-            disk.heal()
+            machine, original = self.add_machine(member.node_id), real.machines[member.node_id]
+            machine.wall_offset_s = original.wall_offset_s + real.clock.rightNow
+            machine.disk.restored(original.disk.files.clone())
+            machine.disk.heal()
             self.start(member.node_id)
 
     def check(self, *_: Any, **__: Any) -> None:
@@ -71,7 +72,7 @@ def drill(run: Run, fault: Fault) -> Undo:
     voters = len(world.configuration.voters)
     has_quorum = voters <= 3 and random.random() < 0.3  # Larger drills are too costly.
     new_ids = [f"d{number + 1}" for number in range(voters + 1 if has_quorum else 1)]
-    test_cluster = _TestCluster(world)
+    test_cluster = CopiedCluster(world)
     test_cluster.rehearse(new_ids, random.choice(WRITES))
     if has_quorum:
         world.reached.add("leftovers with a quorum")

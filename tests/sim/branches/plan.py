@@ -1,4 +1,4 @@
-"""Draws plans with a single voter, an early copy or a drill. Seeds take turns."""
+"""Draws plans with a single voter, an early copy, a drill, or folders that are put back. Seeds take turns."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from tests.sim.plan import Fault, Plan, draw_fault, draw_plan
 KINDS_BESIDE_A_BRANCH = tuple(kind for kind in KINDS if kind != "permuted_addresses")
 """Usual faults that leave all disks and addresses as they are."""
 
-COPYING = ("early_copy", "drill")
+KINDS_BESIDE_NEWER_COPIES = ("kill", "end_gracefully", "stop", "isolate", "split", "reset_links", "transfer")
+"""Usual faults that also leave the members as they are, and do not set a clock back."""
+
+COPYING = ("early_copy", "drill", "put_back")
 
 MAX_USUAL_FAULTS = 8
 """With more of them, few changes of members would be completed."""
@@ -33,12 +36,13 @@ def draw_branches_plan(seed: int, nodes: Sequence[int], kinds: Sequence[str] = t
     Many clusters begin with one voter, and the others with one of the numbers in ``nodes``.
     """
     random = Random(f"branches of {seed}")
-    story = (_resizing, _early_copy, _drill)[seed % 3]
-    begins_alone = random.random() < (0.3 if story is _drill else 0.6)
+    story = (_resizing, _early_copy, _drill, _put_back, _early_copy, _drill)[seed % 6]
+    begins_alone = random.random() < {_drill: 0.3, _put_back: 0.0}.get(story, 0.6)
     plan = draw_plan(seed, (1,) if begins_alone else nodes, kinds=(), all_operations=random.random() < 0.3)
     faults = story(random, plan.settings.voters)
     length_s = max(LENGTH_S, *(fault.at_s + fault.for_s for fault in faults))
-    if usual := [kind for kind in kinds if story is _resizing or kind in KINDS_BESIDE_A_BRANCH]:
+    allowed = {_resizing: kinds, _put_back: KINDS_BESIDE_NEWER_COPIES}.get(story, KINDS_BESIDE_A_BRANCH)
+    if usual := [kind for kind in kinds if kind in allowed]:
         drawn = [draw_fault(random, usual, length_s) for _ in range(random.randint(0, MAX_USUAL_FAULTS))]
         copied_s = next((fault.at_s for fault in faults if fault.kind in COPYING), 0.0)
         faults += [fault for fault in drawn if fault.at_s > copied_s]  # Earlier ones would often prevent the copy.
@@ -89,3 +93,7 @@ def _drill(random: Random, voters: int) -> list[Fault]:
     faults.append(_fault(random, "drill", 1.5))
     faults.append(_fault(random, "lose_quorum", 2.5, for_s=random.uniform(*OUTAGE_S)))
     return faults
+
+
+def _put_back(random: Random, voters: int) -> list[Fault]:
+    return [_fault(random, "put_back", 1.5, for_s=random.uniform(0.5, 4.0))]

@@ -197,6 +197,9 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("beside the original", check="a member has one process", bug="clone_is_accepted"),
         Simulated("from an old copy", check="a member has one process", bug="old_copy_is_accepted"),
         Simulated("from a copy of the only voter", check="an early copy is suspended", bug="only_voter_is_not_checked"),
+        Simulated(
+            "from a newer copy than the others", check="replicas agree", bug="committed_entries_are_not_compared"
+        ),
         Simulated("a drill's node needs a witness", check=STAYS_OUT, bug="strangers_need_no_witness"),
         Simulated("a witness without a quorum must wait", check=STAYS_OUT, bug="any_witness_is_believed_at_once"),
     ],

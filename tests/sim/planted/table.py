@@ -225,6 +225,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "only_voter_is_not_checked": (1, "an early copy is suspended"),
     "strangers_need_no_witness": (2, "a leftover of a drill stays out"),
     "any_witness_is_believed_at_once": (17, "a leftover of a drill stays out"),
+    "committed_entries_are_not_compared": (3, "replicas agree"),
+    "terms_are_used_again": (27, "replicas agree"),
     "ended_leases_keep_a_key": (0, "stores match the model"),
     "renewed_leases_expire": (8, "stores match the model"),
     "leases_expire_early": (0, "no key expires early"),
