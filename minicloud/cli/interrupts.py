@@ -24,30 +24,24 @@ def listen() -> None:
 
 
 def interrupt(number: int, frame: object) -> NoReturn:
-    """Handle a signal by raising KeyboardInterrupt."""
     note(number, frame)
     raise KeyboardInterrupt
 
 
 def note(number: int, _frame: object = None) -> None:
-    """Handle a signal by remembering it, if it is SIGINT."""
     global _was_interrupted
     _was_interrupted |= number == signal.SIGINT
 
 
 def note_for_own_group() -> None:
-    """Record a Ctrl+C that reached only our child program.
-
-    That happens if the child's process group is in the terminal's foreground.
-
-    ``die`` then signals our whole process group, so that the calling script gets the SIGINT, too.
-    """
+    # Record a Ctrl+C that reached only our child program, because its process group was in the
+    # terminal's foreground. ``die`` then signals our whole process group, so that the calling
+    # script gets the SIGINT, too.
     global _was_interrupted, _must_signal_own_group
     _was_interrupted = _must_signal_own_group = True
 
 
 def has_come() -> bool:
-    """Return whether a SIGINT was recorded."""
     return _was_interrupted
 
 
@@ -58,11 +52,8 @@ def forget() -> None:
 
 
 def die() -> None:
-    """Terminate this process with SIGINT.
-
-    There are two cases in which this function returns instead: on Windows, and if we run as PID 1,
-    which cannot be killed by its own signals.
-    """
+    # Terminate this process with SIGINT. This function returns instead on Windows, and if we run as
+    # PID 1, which cannot be killed by its own signals.
     if sys.platform == "win32":
         return
     from minicloud.common.system.background_writer import wait_for_last_lines

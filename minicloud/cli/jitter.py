@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import random
 
-RETRY_S = 2.0
-"""The mean pause after a request has failed."""
+RETRY_S = 2.0  # The mean pause after a request has failed.
 
 
 def between(shortest_s: float, longest_s: float) -> float:
-    """Return a random pause in this range."""
     return random.uniform(shortest_s, longest_s)
 
 
 def retry_pause_s() -> float:
-    """Return the pause after a request has failed."""
     return between(0.5 * RETRY_S, 1.5 * RETRY_S)

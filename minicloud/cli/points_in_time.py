@@ -37,19 +37,14 @@ _EXPECTED = "expected a revision (42), an age (10m, 1w), or a time (09:30, '2026
 
 
 class TypedPointInTime(NamedTuple):
-    """A *moment* is a point in the history: a revision, an age or a time.
+    """A *moment* is a point in the history: a revision, an age or a time."""
 
-    This class holds one that the user has typed.
-    """
-
-    text: str
-    """The moment in a form that nodes accept."""
-    understood: str = ""
-    """The full time to show to the user, if we had to fill in the date or the time zone."""
+    text: str  # The moment in a form that nodes accept.
+    understood: str = ""  # The full time to show to the user, if we had to fill in the date or the time zone.
 
 
 def parse_point_in_time(typed: str, now: datetime) -> TypedPointInTime:
-    """Return the moment. Raises ValueError, whose message says what to type instead."""
+    """Raises ValueError, whose message says what to type instead."""
     text = typed.strip()
     if text.isascii() and text.isdigit():
         return TypedPointInTime(text)
@@ -118,10 +113,7 @@ def _time(found: re.Match[str], now: datetime) -> TypedPointInTime:
 
 
 def _in_local_zone(naive: datetime) -> datetime:
-    """Add this machine's time zone.
-
-    Raises ValueError for a time that a daylight saving change skips or repeats.
-    """
+    """Raises ValueError for a time that a daylight saving change skips or repeats."""
     first = datetime.fromtimestamp(naive.replace(fold=0).timestamp(), UTC).astimezone()
     second = datetime.fromtimestamp(naive.replace(fold=1).timestamp(), UTC).astimezone()
     if first == second:

@@ -18,7 +18,6 @@ def can_ask() -> bool:
 
 
 def agrees(ctl: Invocation, question: str) -> bool:
-    """Ask, and return whether to continue."""
     if ctl.confirm(question):
         return True
     output.write_message("Nothing was changed.")
@@ -26,11 +25,8 @@ def agrees(ctl: Invocation, question: str) -> bool:
 
 
 def check_neighbours(ctl: Invocation, prefix: str) -> None:
-    """Raise click.ClickException if a prefix matches a key outside its folder.
-
-    The node refuses such a prefix, too. This check keeps a preview or a question from offering what
-    the node would refuse.
-    """
+    # Raise click.ClickException if a prefix matches a key outside its folder. The node refuses such
+    # a prefix, too, so a preview or a question must not offer it.
     if not is_open_ended(prefix):
         return
     # Only two entries are no neighbours: the key that equals the prefix, and the folder.
@@ -40,6 +36,5 @@ def check_neighbours(ctl: Invocation, prefix: str) -> None:
 
 
 def folder_error(folder: str, command: str) -> click.ClickException:
-    """Return the error for a command that was given a folder in place of a key."""
     suggested = suggested_command(f"{command} --prefix {quoted(folder)}")
     return click.ClickException(f"{folder!r} is a folder, so nothing was changed. For its keys, run '{suggested}'.")

@@ -1,7 +1,4 @@
-"""Requests that a command needs only for a hint or a warning.
-
-They must neither fail it nor hold it up.
-"""
+"""Requests that only serve a hint or a warning. They must neither fail a command nor delay it."""
 
 from __future__ import annotations
 
@@ -19,24 +16,18 @@ _Result = TypeVar("_Result")
 
 
 def hint_timeout_s(ctl: Invocation) -> float:
-    """Return the timeout for a hint's next request, which is part of the command's ``--timeout``.
-
-    Use ``OptionalRequests`` instead for a warning of lost data, and after a question or other long
-    work, when no time may be left.
-    """
+    # A hint's time is part of the command's ``--timeout``. Use ``OptionalRequests`` instead for a
+    # warning of lost data, and after a question or other long work, when no time may be left.
     return min(ctl.time_left_s(), WARNING_TIMEOUT_S)
 
 
 def hint_client(ctl: Invocation) -> TwistedClient:
-    """Return a client for a hint's next request. See :func:`hint_timeout_s`."""
     return ctl.client.with_timeout(hint_timeout_s(ctl))
 
 
 class OptionalRequests:
-    """A series of requests with one short deadline.
-
-    The client's timeout would not do: it begins anew with each call, and an undo adds a minute.
-    """
+    # A series of requests with one short deadline. The client's timeout would not do: it begins
+    # anew with each call, and an undo adds a minute.
 
     def __init__(self, ctl: Invocation) -> None:
         self._deadline = now() + min(ctl.options.timeout_s, WARNING_TIMEOUT_S)

@@ -20,11 +20,11 @@ from minicloud.cli.display.masks import has_mask
 from minicloud.cli.display.suggestions import suggested_command
 from minicloud.cli.formats.files import read_limited
 
+# Matches the beginning of ``NAME=value``, but not base64 with its padding.
 _ASSIGNMENT = re.compile(r"[\w./-]+=(?!=*\Z)")
-"""Matches the beginning of ``NAME=value``, but not base64 with its padding."""
 
+# Matches what ``echo`` writes: a line without control characters, except tabs, and its end.
 _ONE_LINE = re.compile(rb"([^\x00-\x08\x0a-\x1f\x7f]*)\r?\n")
-"""Matches what ``echo`` writes: a line without control characters, except tabs, and its end."""
 
 _UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
@@ -32,10 +32,8 @@ _USE_RAW = "To store it as it is, add --raw."
 
 
 def check_arguments(key: str, value: str | None, *, prompt: bool, raw: bool) -> None:
-    """Raise click.UsageError unless ``put`` has exactly one value, and has it as it was typed.
-
-    If the shell has dropped quotes, ``command.py`` adds that cause to the error.
-    """
+    # Raise click.UsageError unless ``put`` has exactly one value, and has it as it was typed. If
+    # the shell has dropped quotes, ``command.py`` adds that cause to the error.
     lacks_quotes = bool(value and has_lost_quotes(value))
     if click.get_current_context().args:
         if lacks_quotes:
@@ -62,10 +60,7 @@ def _how_to_put() -> str:
 
 
 def read(argument: str, *, raw: bool) -> tuple[bytes, str]:
-    """Return the bytes to store for VALUE, and a remark for stderr, which may be empty.
-
-    Raises click.UsageError.
-    """
+    """Return the bytes to store, and a remark for stderr or ``""``. Raises click.UsageError."""
     if argument != "-" and not argument.startswith("@"):
         return os.fsencode(argument), ""
     file = argument.removeprefix("@")

@@ -16,21 +16,15 @@ import click
 from minicloud.cli.display import output
 from minicloud.common.text import printable
 
+# A paste has ended once nothing has arrived for this long after its first line. Over a network, the
+# lines of one paste can arrive tens of milliseconds apart.
 PASTE_PAUSE_S = 0.5
-"""A paste has ended once nothing has arrived for this long after its first line.
 
-Over a network, the lines of one paste can arrive tens of milliseconds apart.
-"""
+_LINUX_LINE_BYTES = 4095  # A Linux terminal silently cuts a longer line to this length.
 
-_LINUX_LINE_BYTES = 4095
-"""A Linux terminal silently cuts a longer line to this length."""
-
+# Any control character except the tab. A hidden prompt receives these from keys that it does not
+# handle. For example, Ctrl+V types 0x16 in a terminal that does not paste with that key.
 _CONTROL_CHARACTER = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
-"""Any control character except the tab.
-
-A hidden prompt receives these from keys that it does not handle. For example, Ctrl+V types 0x16 in
-a terminal that does not paste with that key.
-"""
 
 
 def ask_for_value(key: str) -> bytes:

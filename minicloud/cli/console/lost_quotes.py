@@ -16,12 +16,11 @@ To keep the quotes, give --prompt or '@value.txt' in place of the value. In Powe
   [IO.File]::WriteAllText("$PWD/value.txt", 'VALUE')"""
 
 _ESCAPE = re.compile(r'\\[\\"]')
-_ARGUMENT = re.compile(r'(?:"[^"]*"?|[^ \t"])+')
-"""Matches one argument in a command line that has no escaped quotes."""
+_ARGUMENT = re.compile(r'(?:"[^"]*"?|[^ \t"])+')  # Matches one argument in a command line that has no escaped quotes.
 
 
 def command_line() -> str:
-    """Return the raw command line of this process. Only Windows has one; elsewhere, return ""."""
+    """Only Windows has a raw command line. Elsewhere, return ""."""
     line = ""
     if sys.platform == "win32":
         import ctypes
@@ -43,10 +42,8 @@ def has_lost_quotes(value: str) -> bool:
 
 
 def _has_inner_quotes(raw: str) -> bool:
-    """Return whether a raw argument has quotes that neither enclose it nor mean a literal quote.
-
-    Three quotes in a row stand for one. So do two, if the argument is enclosed in quotes.
-    """
+    # Return whether a raw argument has quotes that neither enclose it nor mean a literal quote.
+    # Three quotes in a row stand for one. So do two, if the argument is enclosed in quotes.
     if raw.startswith('"') and raw.endswith('"'):
         return '"' in re.sub('"{2,}', "", raw[1:-1])
     return '"' in raw.replace('"""', "")

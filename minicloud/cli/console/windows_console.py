@@ -15,18 +15,17 @@ from math import inf
 
 from attrs import frozen
 
+# Windows' ``INPUT_RECORD`` with a ``KEY_EVENT_RECORD``, without the scan code.
 _INPUT_RECORD = struct.Struct("<HxxiHHxxHI")
-"""Windows' ``INPUT_RECORD`` with a ``KEY_EVENT_RECORD``, without the scan code."""
 
 _KEY_EVENT = 1
 _ALT_KEY = 0x12
 _ALT_IS_HELD = 0x1 | 0x2
 
+# The virtual-key codes of Page Up, Page Down, End, Home, the four arrows, and Delete.
 _EDITING_KEYS = frozenset({*range(0x21, 0x29), 0x2E})
-"""The virtual-key codes of Page Up, Page Down, End, Home, the four arrows, and Delete."""
 
-_WAIT_MS = 50
-"""How long one wait for an event lasts. Python handles Ctrl+C only between two waits."""
+_WAIT_MS = 50  # Python handles Ctrl+C only between two waits.
 
 _ESCAPE = "\x1b"
 _CTRL_C = "\x03"
@@ -39,10 +38,8 @@ class Event:
     kind: int
     is_down: int
     repeats: int
-    key: int
-    """The virtual-key code."""
-    character: int
-    """A UTF-16 code unit, or 0."""
+    key: int  # the virtual-key code
+    character: int  # a UTF-16 code unit, or 0
     modifiers: int
 
     @property
@@ -60,10 +57,8 @@ class Event:
 
 
 def read_text(next_event: Callable[[], Event | None], pause_s: float) -> str:
-    """Return a line, and all that follows it until a pause. Raises UnicodeError.
-
-    ``next_event`` returns None if no event has come for a moment.
-    """
+    # Return a line, and all that follows it until a pause. Raises UnicodeError. ``next_event``
+    # returns None if no event has come for a moment.
     typed = []
     ends_at_s = inf
     while (event := next_event()) or time.monotonic() < ends_at_s:
@@ -106,7 +101,7 @@ if sys.platform == "win32":
                 msvcrt.putwch(character)
 
         def next_event(self) -> Event | None:
-            """Return the next event, or None if none comes within a moment. Raises OSError."""
+            """Return None if no event comes within a moment. Raises OSError."""
             wait_timeout = 0x102
             if self._kernel32.WaitForSingleObject(self._input, _WAIT_MS) == wait_timeout:
                 return None

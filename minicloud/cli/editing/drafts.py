@@ -21,8 +21,7 @@ from minicloud.cli.settings.names import keys_by_variable
 class Changes:
     """What the user has changed. The names are relative to the draft's prefix."""
 
-    values: Mapping[str, bytes] = field(factory=dict)
-    """The changed and the added keys."""
+    values: Mapping[str, bytes] = field(factory=dict)  # The changed and the added keys.
     deleted: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
@@ -37,15 +36,11 @@ class EmptyText(Exception):
 class Draft(ABC):
     """Some keys as they were read, and their text for the editor."""
 
-    prefix: str
-    """The folder. It is empty for a single value, whose name is the whole key."""
-    values: Mapping[str, bytes]
-    """The values that the text shows, by name."""
-    revisions: Mapping[str, int]
-    """The revision of each key that was read, also of those that the text leaves out."""
+    prefix: str  # The folder. It is empty for a single value, whose name is the whole key.
+    values: Mapping[str, bytes]  # The values that the text shows, by name.
+    revisions: Mapping[str, int]  # The revision of each key that was read, also of those that the text leaves out.
     text: bytes
-    file_name: str
-    """Editors choose their syntax highlighting by its ending."""
+    file_name: str  # Editors choose their syntax highlighting by its ending.
 
     @abstractmethod
     def changes(self, saved: bytes) -> Changes:
@@ -67,10 +62,7 @@ class Draft(ABC):
         return {name: self.revisions.get(name, 0) for name in (*changes.values, *changes.deleted)}
 
     def variable_warnings(self, changes: Changes) -> list[str]:
-        """Return a warning for each variable to which a new key gives a second name.
-
-        An example is ``DB_HOST`` beside ``db/host``.
-        """
+        # Warn of each new key that is a variable's second name, as ``DB_HOST`` is for ``db/host``.
         added = {self.prefix + name for name in changes.values if name not in self.revisions}
         staying = {self.prefix + name for name in self.revisions.keys() - changes.deleted}
         return [

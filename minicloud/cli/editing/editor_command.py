@@ -43,21 +43,18 @@ _GRAPHICAL_EDITORS = frozenset(
 
 _BEFORE_THE_PROGRAM = re.compile(r"\w+=.*|(.*/)?env|exec|command")
 _EXPANSION_OR_ASSIGNMENT = re.compile(r"[$`]|^\w+=")
-_SHELL_SCRIPT = re.compile(r"[|&;\n]|^(\(|exec\s|command\s)")
-"""Finds the signs of a command that is more than one program with its arguments."""
 
+# Finds the signs of a command that is more than one program with its arguments.
+_SHELL_SCRIPT = re.compile(r"[|&;\n]|^(\(|exec\s|command\s)")
+
+# Matches an option such as ``--profile="My Work"``, or else a whole word in quotes.
 _WORD_WITH_QUOTES = re.compile(r"""(?<!\S)(?:"[^"]*"|'[^']*'|(?P<option>[-/][\w.-]+[=:]?)"(?P<value>[^"]*)"(?!\S))""")
-"""Matches an option such as ``--profile="My Work"``, or else a whole word in quotes."""
 
 
 @frozen(kw_only=True)
 class Editor:
-    """How to start an editor, and what we know of it."""
-
-    command: list[str]
-    """The program's path and arguments. The file's path is added to them."""
-    name: str
-    """For example, ``code`` for ``Code.exe --wait``."""
+    command: list[str]  # The program's path and arguments. The file's path is added to them.
+    name: str  # For example, ``code`` for ``Code.exe --wait``.
     uses_shell: bool = False
 
     @property
@@ -72,7 +69,7 @@ class Editor:
 
 
 def find_editor() -> Editor:
-    """Return the user's editor. Raises click.ClickException."""
+    """Raises click.ClickException."""
     line = os.environ.get("VISUAL", "").strip() or os.environ.get("EDITOR", "").strip() or _default_editor()
     try:
         words = _words(line)
@@ -84,7 +81,6 @@ def find_editor() -> Editor:
 
 
 def cannot_start(reason: str) -> click.ClickException:
-    """Return the error for an editor that cannot be started."""
     advice = "Name your editor in the variable VISUAL or EDITOR, such as 'nano' or 'code --wait'"
     return click.ClickException(f"cannot start the editor: {reason}. {advice}.")
 
@@ -114,10 +110,8 @@ def _split_for_windows(line: str) -> list[str]:
 
 
 def _with_extension(program: str) -> str:
-    """On Windows, complete a path as cmd.exe does, which ``shutil.which`` of Python 3.11 does not.
-
-    For example, VS Code's ``bin/code`` is a script for sh, and ``bin/code.cmd`` is meant.
-    """
+    # On Windows, complete a path as cmd.exe does, which ``shutil.which`` of Python 3.11 does not.
+    # For example, VS Code's ``bin/code`` is a script for sh, and ``bin/code.cmd`` is meant.
     if sys.platform == "win32" and os.path.dirname(program):
         for extension in (".com", ".exe", ".bat", ".cmd"):
             if os.path.isfile(program + extension):
@@ -132,10 +126,7 @@ def _name(words: list[str]) -> str:
 
 
 def _needs_shell(line: str, first_word: str) -> bool:
-    """Return whether the editor's command line must be run by a shell.
-
-    A shell is the last resort, because it would alter arguments such as sed's ``s/a/pa$word/``.
-    """
+    # A shell is the last resort, because it would alter arguments such as sed's ``s/a/pa$word/``.
     if sys.platform == "win32" or shutil.which(first_word):
         return False
     return bool(_EXPANSION_OR_ASSIGNMENT.search(line) or _SHELL_SCRIPT.search(line))

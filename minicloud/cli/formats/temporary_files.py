@@ -17,7 +17,7 @@ class TemporaryFile(tempfile.SpooledTemporaryFile[bytes]):
     """Holds the input of a command while it is checked, before anything is sent."""
 
     def write(self, data: Any) -> int:
-        """Write bytes. Raises click.ClickException."""
+        """Raises click.ClickException."""
         try:
             return super().write(data)
         except OSError as error:

@@ -21,15 +21,12 @@ assert sys.platform != "win32"
 
 
 class KeptProgram:
-    """A program and all its descendants, started through a keeper.
-
-    Until ``release`` is called, they are killed if this process dies. Raises OSError if the program
-    cannot be started.
-    """
+    # A program and all its descendants. Until ``release`` is called, they are killed if this
+    # process dies. Raises OSError if the program cannot be started.
 
     def __init__(self, program: Sequence[str], *, env: Mapping[str, str]) -> None:
+        # The return code of the first process, as in ``subprocess``. None while it runs.
         self.return_code: int | None = None
-        """The return code of the first process, as in ``subprocess``. None while it runs."""
         self._start_keeper()
         # Send the arguments and the environment as bytes through the pipe. If the keeper inherited
         # them, its Python could add variables, or decode them with another encoding.
@@ -43,8 +40,7 @@ class KeptProgram:
             self.release()
             error = errno.ECHILD if started is None else -started
             raise OSError(error, os.strerror(error))
-        self.pid = started
-        """The id of the first process, and of its process group."""
+        self.pid = started  # The id of the first process, and of its process group.
 
     def wait(self) -> int:
         """Wait for the first process, and return its return code."""
@@ -57,11 +53,8 @@ class KeptProgram:
         return code
 
     def is_first_running(self) -> bool:
-        """Ask the operating system whether the first process is still running.
-
-        ``return_code`` alone is not enough: if cloudctl has been stalled, the thread in ``wait``
-        may not have read the keeper's report yet.
-        """
+        # Ask the operating system. ``return_code`` alone is not enough: if cloudctl has been
+        # stalled, the thread in ``wait`` may not have read the keeper's report yet.
         try:
             os.kill(self.pid, 0)
         except ProcessLookupError:
@@ -71,26 +64,20 @@ class KeptProgram:
         return self.return_code is None
 
     def has_processes(self) -> bool:
-        """Return whether a descendant still runs. Call this only after ``wait`` has returned."""
+        """Call this only after ``wait`` has returned."""
         os.set_blocking(self._reports.fileno(), False)
         return self._reports.read(1) is None or keeper.signal_group(self.pid, 0)
 
     def signal_first(self, number: int) -> None:
-        """Send a signal to the first process."""
         if self.return_code is None:
             # The process has just ended, or now runs as another user.
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(self.pid, number)
 
     def signal_group(self, number: int) -> None:
-        """Send a signal to the program's process group, as a terminal would."""
         keeper.signal_group(self.pid, number)
 
     def signal_all(self, number: int, *, skips_group: bool = False) -> None:
-        """Send a signal to the program and all its descendants.
-
-        With ``skips_group``, leave out the members of the program's process group.
-        """
         keeper.signal_tree(self._keeper.pid, self.pid, number, skips_group=skips_group)
 
     def kill(self) -> None:

@@ -34,11 +34,8 @@ _INTERPRETER_HINT = "If it is a script, put its interpreter before it."
 
 
 def locate(program: Sequence[str]) -> list[str]:
-    """Replace the program's name with its path. Raises click.UsageError if it cannot be started.
-
-    We look up the path ourselves because Windows would not find a script by its bare name, such as
-    ``deploy`` for ``deploy.cmd``.
-    """
+    # Replace the program's name with its path, because Windows would not find a script by its bare
+    # name, such as ``deploy`` for ``deploy.cmd``. Raises click.UsageError if it cannot be started.
     name, *arguments = program
     path = shutil.which(name)
     if path is None:
@@ -69,10 +66,7 @@ def run(program: Sequence[str], environment: Mapping[str, str], stdin: bytes) ->
 def start(
     how: Callable[..., _Started], program: Sequence[str], environment: Mapping[str, str], **options: Any
 ) -> _Started:
-    """Start a program with ``how``, which is ``Popen`` or takes the same arguments.
-
-    Raises click.ClickException.
-    """
+    """``how`` is ``Popen``, or takes the same arguments. Raises click.ClickException."""
     if sys.platform == "win32":
         environment = _last_of_each_name(environment)
     try:
@@ -94,20 +88,14 @@ def _command(program: Sequence[str], environment: Mapping[str, str]) -> Sequence
 
 
 def _last_of_each_name(environment: Mapping[str, str]) -> dict[str, str]:
-    """Remove variables whose names differ only in case, keeping the last of each name.
-
-    For example, the setting ``Host`` replaces an inherited ``HOST``. If we passed both, Windows
-    could use either value.
-    """
+    # Of names that differ only in case, keep the last, so that the setting ``Host`` replaces an
+    # inherited ``HOST``. If we passed both, Windows could use either value.
     spellings = {name.upper(): name for name in environment}
     return {name: environment[name] for name in spellings.values()}
 
 
 def with_shell(program: Sequence[str]) -> list[str]:
-    """Return the command line that runs a file with ``/bin/sh``.
-
-    Like ``execvp``, we treat a file that the system cannot execute as a script without ``#!``.
-    """
+    # Like ``execvp``, we treat a file that the system cannot execute as a script without ``#!``.
     return ["/bin/sh", *program]
 
 
@@ -163,10 +151,7 @@ if sys.platform == "win32":
         return result
 
     class Tethered:
-        """A program and its child processes, in a job object.
-
-        Windows kills them when our handle of the job object is closed.
-        """
+        """A program and its children in a job object. Windows kills them when our handle closes."""
 
         def __init__(self, program: Sequence[str], *, creationflags: int = 0, **options: Any) -> None:
             """Start the program. The options are those of ``subprocess.Popen``. Raises OSError."""
@@ -185,15 +170,12 @@ if sys.platform == "win32":
             _kernel.CloseHandle(handle)
 
         def wait(self) -> int:
-            """Wait for the first process, and return its return code."""
             return self.process.wait()
 
         def is_first_running(self) -> bool:
-            """Ask the operating system whether the process that we started is still running."""
             return self.process.poll() is None
 
         def has_processes(self) -> bool:
-            """Return whether any process in the job object is still running."""
             counts = _Accounting()
             size = ctypes.sizeof(counts)
             _kernel.QueryInformationJobObject(
@@ -202,15 +184,11 @@ if sys.platform == "win32":
             return bool(counts.active_processes)
 
         def end(self, force: bool = False) -> None:
-            """Kill the program and its children.
-
-            ``force`` makes no difference, because Windows has no signal that asks a process to
-            exit.
-            """
+            # ``force`` makes no difference, because Windows has no signal that asks a process to
+            # exit.
             self.kill()
 
         def kill(self) -> None:
-            """Kill the program and its children."""
             if self._job:
                 _kernel.TerminateJobObject(self._job, 1)
 
@@ -231,11 +209,9 @@ if sys.platform == "win32":
 else:
     from minicloud.cli.processes.keeper import signal_group
 
+    # The watchdog reads the id of a process group from stdin, and kills the group at end of file.
+    # That happens when this process dies, because the system then closes our end of the pipe.
     _WATCHDOG = "import os, signal, sys; group = sys.stdin.read(); group and os.killpg(int(group), signal.SIGKILL)"
-    """The watchdog reads the id of a process group from stdin, and kills the group at end of file.
-
-    That happens when this process dies, because the system then closes our end of the pipe.
-    """
 
     class Tethered:
         """A program and its children, in a process group that a watchdog kills when we end."""

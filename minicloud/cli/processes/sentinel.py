@@ -17,8 +17,7 @@ from contextlib import suppress
 
 assert sys.platform != "win32"
 
-EXIT_TIMEOUT_S = 5.0
-"""How long the sentinel may take to exit. It may still be starting."""
+EXIT_TIMEOUT_S = 5.0  # How long the sentinel may take to exit. It may still be starting.
 
 _PROGRAM = """\
 import os, signal, sys
@@ -73,6 +72,5 @@ class Sentinel:
         return self._process.returncode == signal.SIGINT
 
     def kill(self) -> None:
-        """End the sentinel at once."""
         with self._process:  # closes the pipe, and waits
             self._process.kill()

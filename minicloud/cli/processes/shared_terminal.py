@@ -55,10 +55,7 @@ class SharedTerminal:
 
     @classmethod
     def with_job(cls, job_group: int) -> SharedTerminal | None:
-        """Begin to share the terminal with a process group.
-
-        Return None if cloudctl has no terminal, as under cron.
-        """
+        """Return None if cloudctl has no terminal, as under cron."""
         try:
             descriptor = os.open("/dev/tty", os.O_RDWR | os.O_NONBLOCK)
         except OSError:
@@ -81,14 +78,10 @@ class SharedTerminal:
             self._ask_for_fg_once()
 
     def has_sent_ctrl_c(self) -> bool:
-        """Return whether the job's group received SIGINT.
-
-        Call this only after the job has ended.
-        """
+        # Return whether the job's group received SIGINT. Call this only after the job has ended.
         return self._sentinel.was_interrupted()
 
     def close(self) -> None:
-        """Take the terminal back, and stop sharing it."""
         self._sentinel.kill()
         self._take_back()
         for number, handler in self._previous_handlers.items():
@@ -104,10 +97,7 @@ class SharedTerminal:
             output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
 
     def _may_give_to_job(self) -> bool:
-        """Return whether we may hand the terminal to the job.
-
-        We may not while cloudctl runs in the background, because the shell owns the terminal then.
-        """
+        """The shell owns the terminal while cloudctl runs in the background, so we may not then."""
         return self._foreground() in (os.getpgrp(), self._job_group)
 
     def _give_to_job(self) -> None:

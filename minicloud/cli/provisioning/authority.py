@@ -22,8 +22,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 CA_LIFETIME = timedelta(days=3653)
 
+# A certificate is valid from this long before its creation, in case another clock is behind.
 BACKDATED = timedelta(hours=1)
-"""A certificate is valid from this long before its creation, in case another clock is behind."""
 
 FOR_HTTPS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 FOR_PEERS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
@@ -49,10 +49,7 @@ class Authority:
 
     @classmethod
     def create(cls, now: datetime) -> Authority:
-        """Return a new CA.
-
-        Its name is unique, so that one file can hold the CAs of several clusters.
-        """
+        """The new CA's name is unique, so that one file can hold the CAs of several clusters."""
         key = new_key()
         name = f"minicloud CA {secrets.token_hex(4)}"
         builder = _builder(name, key.public_key(), now, now + CA_LIFETIME).issuer_name(_common_name(name))
@@ -61,17 +58,13 @@ class Authority:
 
     @classmethod
     def load(cls, certificate: x509.Certificate, key_pem: bytes) -> Authority:
-        """Return the CA with this key.
-
-        Raises ValueError, or TypeError for a key with a passphrase.
-        """
+        """Raises ValueError, or TypeError for a key with a passphrase."""
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
             raise ValueError("the key does not belong to the certificate")
         return cls(certificate, key)
 
     def has_signed(self, certificate: x509.Certificate) -> bool:
-        """Return whether a certificate names this CA as its issuer."""
         return certificate.issuer == self.certificate.subject
 
     def sign(
@@ -100,12 +93,10 @@ class Authority:
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
-    """Return a random private key."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
 def pem(item: x509.Certificate | ec.EllipticCurvePrivateKey) -> bytes:
-    """Return the content of the file for a certificate or a key."""
     if isinstance(item, x509.Certificate):
         return item.public_bytes(serialization.Encoding.PEM)
     return item.private_bytes(
@@ -114,7 +105,6 @@ def pem(item: x509.Certificate | ec.EllipticCurvePrivateKey) -> bytes:
 
 
 def host_name(host: str) -> x509.GeneralName:
-    """Return the form in which a certificate names an IP address or a host name."""
     try:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
@@ -122,10 +112,7 @@ def host_name(host: str) -> x509.GeneralName:
 
 
 def fits_in_certificate(host: str) -> bool:
-    """Return whether clients accept this host name in a certificate.
-
-    Twisted applies the same check when it connects.
-    """
+    """Twisted applies the same check to a host name when it connects."""
     try:
         return host.isascii() and not idna.encode(host).endswith(b".")
     except idna.IDNAError:
@@ -133,10 +120,7 @@ def fits_in_certificate(host: str) -> bool:
 
 
 def names_in(certificate: x509.Certificate) -> list[x509.GeneralName]:
-    """Return the hosts or the node for which a certificate is valid.
-
-    Raises x509.ExtensionNotFound.
-    """
+    """Return the hosts or the node that the certificate names. Raises x509.ExtensionNotFound."""
     return list(certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
 
 

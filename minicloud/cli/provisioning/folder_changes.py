@@ -52,23 +52,16 @@ _NOT_FINISHED = "The change is not finished: remove the cause, and run the same 
 
 @define
 class FolderChange:
-    """What one run of ``init`` changes.
+    """What one run changes. All paths are relative to the cluster's folder, with ``/``."""
 
-    All paths are relative to the cluster's folder, with ``/``.
-    """
-
-    new_folders: dict[str, dict[str, bytes]] = Factory(dict)
-    """Maps the name of each new folder to its files, as a dict from file name to content."""
+    new_folders: dict[str, dict[str, bytes]] = Factory(dict)  # by folder name, and then by file name
     changed_files: dict[str, bytes] = Factory(dict)
-    set_aside: dict[str, str] = Factory(dict)
-    """Maps the old path of each folder that is renamed to its new path."""
-    lines: list[str] = Factory(list)
-    """The messages to show to the user."""
-    hides_from_git: bool = False
-    """Whether the cluster's folder itself gets an IGNORE_FILE."""
+    set_aside: dict[str, str] = Factory(dict)  # the old and the new path of each renamed folder
+    lines: list[str] = Factory(list)  # the messages for the user
+    hides_from_git: bool = False  # Whether the cluster's folder itself gets an IGNORE_FILE.
 
     def include(self, other: FolderChange) -> None:
-        """Add another change to this one. Its lines come last."""
+        """The other change's lines come last."""
         self.new_folders |= other.new_folders
         self.changed_files |= other.changed_files
         self.set_aside |= other.set_aside
@@ -77,13 +70,9 @@ class FolderChange:
 
 
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
-    """Make the change that ``plan`` returns, and return the lines to show.
-
-    Raises OSError and click.ClickException.
-
-    ``request`` identifies the user's arguments. If an interrupted run had the same arguments, that
-    run is finished, and ``plan`` is not called.
-    """
+    # Make the change that ``plan`` returns, and return the lines to show. ``request`` identifies
+    # the user's arguments. If an interrupted run had the same arguments, that run is finished, and
+    # ``plan`` is not called. Raises OSError and click.ClickException.
     staging = _new_staging_name(folder)
     staging.mkdir(0o700)
     try:
@@ -109,10 +98,8 @@ def _new_staging_name(folder: Path) -> Path:
 
 
 def _take_leftovers(folder: Path, own: Path) -> list[Path]:
-    """Rename the staging folders of other runs, and return the new paths.
-
-    If one of those runs is still in progress, it fails at its next step.
-    """
+    # Rename the staging folders of other runs, and return the new paths. If one of those runs is
+    # still in progress, it fails at its next step.
     found = [each for each in folder.glob(f"{STAGING_PREFIX}*") if each != own and each.is_dir()]
     return [_rename(each, _new_staging_name(folder)) for each in found if not each.is_symlink()]
 
@@ -157,10 +144,8 @@ def _finish_own(folder: Path, staging: Path) -> None:
 
 
 def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
-    """Carry out the remaining steps of a plan, and delete the staging folder.
-
-    Return the plan's request and messages. Both are empty if the staging folder has no plan.
-    """
+    # Carry out the remaining steps, and delete the staging folder. Return the plan's request and
+    # messages, which are empty if the staging folder has no plan.
     plan_file = staging / _PLAN
     if not plan_file.exists():
         _discard(staging)
@@ -192,10 +177,7 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
 
 
 def _discard(folder: Path) -> None:
-    """Delete a staging folder, as far as possible.
-
-    If somebody has started a node in it, that node's ``data`` stays.
-    """
+    """Delete a staging folder. If somebody has started a node in it, that node's ``data`` stays."""
     with suppress(OSError):
         for each in folder.iterdir():
             # Directly inside _NEW and _CHANGED, "data" is not a data folder. It holds the staged
@@ -215,10 +197,7 @@ def _rename(old: Path, new: Path) -> Path:
 
 
 def _write(path: Path, content: bytes) -> None:
-    """Write a file that only its owner can read.
-
-    Certificates are public, so they are made readable by everyone.
-    """
+    """Only the owner can read the file, unless it is a certificate, which is public."""
     with open_output(str(path)) as file:
         file.write(content)
     if content.startswith(_CERTIFICATE) and _PRIVATE_KEY not in content:

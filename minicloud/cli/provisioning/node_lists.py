@@ -79,10 +79,8 @@ class NodeLists:
 
 
 def _load_balancers(folders: Sequence[NodeFolder], nodes: Sequence[NodeAt]) -> set[str]:
-    """Return the aliases that are not the host of any node, before or after the change.
-
-    We assume that they belong to load balancers.
-    """
+    # We assume that an alias is a load balancer's if it is no node's host, before or after the
+    # change.
     aliases: set[str] = set()
     for folder in folders:
         aliases.update(each.lower() for each in folder.config.items("allowed_hosts"))
@@ -92,16 +90,12 @@ def _load_balancers(folders: Sequence[NodeFolder], nodes: Sequence[NodeAt]) -> s
 
 
 def _former_urls(folder: NodeFolder) -> Iterator[str]:
-    """Yield the node URLs in this folder before the change: its ``join_url``, and its own."""
     yield from folder.config.items("join_url")
     yield from _own_urls(folder)
 
 
 def _own_urls(folder: NodeFolder) -> Iterator[str]:
-    """Yield the URLs of a folder's node before the change.
-
-    If the node was moved by editing its config, its certificate still names the old host.
-    """
+    """If the node was moved by editing its config, its certificate still names the old host."""
     if folder.address is not None:
         yield url_of(folder.address)
         for host in _certified_hosts(folder)[:1]:
@@ -109,10 +103,8 @@ def _own_urls(folder: NodeFolder) -> Iterator[str]:
 
 
 def _certified_hosts(folder: NodeFolder) -> list[str]:
-    """Return the hosts in a node's certificate, or an empty list if it cannot be read.
-
-    A damaged certificate must not prevent a change that does not need it.
-    """
+    # The list is empty if the certificate cannot be read. A damaged certificate must not prevent a
+    # change that does not need it.
     try:
         return folder.certified_hosts()
     except (OSError, click.ClickException):
@@ -120,7 +112,6 @@ def _certified_hosts(folder: NodeFolder) -> list[str]:
 
 
 def _urls_in(line: str) -> list[str]:
-    """Return the servers in one line of the client's file."""
     if line.lstrip().startswith("#"):
         return []
     return [url for each in line.split(",") if (url := each.strip().rstrip("/"))]

@@ -19,41 +19,32 @@ _Content = TypeVar("_Content")
 
 
 class Trouble:
-    """Logs one warning for a series of failed requests, instead of one for each failure.
-
-    A successful request ends the series.
-    """
+    """Logs one warning for a series of failed requests. A successful request ends the series."""
 
     def __init__(self, description: str) -> None:
         self._description = description
         self._has_warned = False
 
     def warn(self, error: ClientError) -> None:
-        """Log the warning, unless it was already logged for this series."""
         if not self._has_warned:
             self._has_warned = True
             output.write_message(f"cloudctl: Warning: {self._description}: {printable(str(error))}")
 
     def end(self) -> None:
-        """Record that a request has succeeded, so that the next failure is logged again."""
         self._has_warned = False
 
 
 class RepeatedWrite(Generic[_Content]):
-    """Calls ``write`` whenever the content changes, and also every ``every_s`` seconds.
-
-    Only one call runs at a time, so an older content cannot overtake a newer one.
-    """
+    # Calls ``write`` whenever the content changes, and also every ``every_s`` seconds. Only one
+    # call runs at a time, so an older content cannot overtake a newer one.
 
     def __init__(self, write: Callable[[_Content], Awaitable[None]], *, every_s: float, trouble: str) -> None:
         self._write = write
         self._every_s = every_s
         self._trouble = Trouble(trouble)
         self._writing: Task[None] | None = None
-        self._content: _Content | None = None
-        """The content that was passed to the latest call of ``write``."""
-        self._has_ended = False
-        """Whether a call with that content has ended."""
+        self._content: _Content | None = None  # as passed to the latest call of ``write``
+        self._has_ended = False  # Whether a call with that content has ended.
         self._has_succeeded = False
         self._due_at = -inf
 
@@ -78,7 +69,6 @@ class RepeatedWrite(Generic[_Content]):
         return self._has_ended and content == self._content
 
     def has_written(self, content: _Content) -> bool:
-        """Return whether the last call has written this content."""
         return self._has_succeeded and content == self._content
 
     def _take_result(self, writing: Task[None]) -> None:

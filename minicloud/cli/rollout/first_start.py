@@ -33,11 +33,10 @@ class FirstStart:
 
     newest: SettingsVersion
     has_newest_passed: bool
+    # Settings that have passed and differ from the newest. The instance can roll back to them.
     earlier: SettingsVersion | None
-    """Settings that have passed and differ from the newest. The instance can roll back to them."""
     starts_with_earlier: bool
-    reason_to_give_up: str
-    """Set if the newest settings have failed because too many of their trials were interrupted."""
+    reason_to_give_up: str  # Set if the newest settings have failed because too many of their trials were interrupted.
 
 
 def plan_first_start(
@@ -47,10 +46,7 @@ def plan_first_start(
     passed_elsewhere: Sequence[SettingsVersion],
     others: Others,
 ) -> FirstStart:
-    """Apply the rules in the module docstring.
-
-    ``passed_elsewhere`` are the settings from the history, the latest first.
-    """
+    """``passed_elsewhere`` are the settings from the history, the latest first."""
     has_passed = others.have_passed or newest == cached or newest in passed_elsewhere
     from_history = next((settings for settings in passed_elsewhere if settings != newest), None)
     from_cache = None if cached == newest else cached

@@ -9,8 +9,7 @@ from minicloud.cli.reactor_thread import Task, reactor
 from minicloud.cli.rollout.background_requests import Trouble
 from minicloud.client import ClientError, TwistedClient, TwistedLock
 
-LOCK_TTL_S = 10.0
-"""The lock of an instance that is killed expires after this time."""
+LOCK_TTL_S = 10.0  # The lock of an instance that is killed expires after this time.
 
 
 class RestartLock:
@@ -23,8 +22,8 @@ class RestartLock:
         self._instance_name = instance_name
         self._trouble = Trouble(f"the lock {lock_name!r} cannot be held")
         self._holding: Task[None] | None = None
+        # The lock as it was last acquired. Each acquisition creates a new object.
         self._lock: TwistedLock | None = None
-        """The lock as it was last acquired. Each acquisition creates a new object."""
 
     def want(self, is_wanted: bool) -> None:
         """Queue for the lock and hold it, or give it up. Call this several times a second."""
@@ -40,7 +39,6 @@ class RestartLock:
 
     @property
     def held(self) -> TwistedLock | None:
-        """The current acquisition, or None if the lock is not held."""
         lock = self._lock
         return lock if self.is_wanted and lock is not None and not lock.is_lost else None
 

@@ -21,22 +21,16 @@ from minicloud.cli.settings.names import Variable, keys_by_variable
 if TYPE_CHECKING:
     from minicloud.client import Item, TwistedClient
 
-MAX_READ_LISTS = 100
-"""How many keys are read to see whether they are lists.
-
-Each takes a request, for a mere warning.
-"""
+MAX_READ_LISTS = 100  # Seeing whether a key is a list takes a request, for a mere warning.
 
 _INDEX = re.compile(r"_[0-9]+(?=_|$)")
 _NOT_IN_STEM = re.compile(r"[0-9].*|[^A-Z]")
 
 
 class TargetFolder:
-    """The folder to which a file is written. ``names`` are the file's keys, without ``prefix``.
-
-    A large folder is slow to list, so it is listed on first use, and only once. Therefore, each
-    method can raise ClientError.
-    """
+    # The folder to which a file is written. ``names`` are the file's keys, without ``prefix``. A
+    # large folder is slow to list, so it is listed once, on first use. Therefore, each method can
+    # raise ClientError.
 
     def __init__(self, client: TwistedClient, prefix: str, names: Collection[str]) -> None:
         self._client = client
@@ -44,11 +38,8 @@ class TargetFolder:
         self._names = names
 
     def resolve_variables(self) -> dict[str, str]:
-        """Map each key that an env file means to its name in the file.
-
-        For example, ``shop/db/host`` maps to ``DB_HOST``. Raises click.ClickException if the file
-        is ambiguous.
-        """
+        # Map each key that an env file means to its name there, such as ``shop/db/host`` to
+        # ``DB_HOST``. Raises click.ClickException if the file is ambiguous.
         names_by_key: dict[str, str] = {}
         for name in self._names:
             key = self._key_for(name)
@@ -95,11 +86,8 @@ class TargetFolder:
                 )
 
     def list_warnings(self, added: Collection[str], values: Mapping[str, bytes]) -> list[str]:
-        """Return a warning for each existing list that has a new key's variable among its items.
-
-        An example of such a variable is ``HOSTS_0``. ``values`` has the values that will be
-        written, by name.
-        """
+        # Warn of each existing list that has a new key's variable, such as ``HOSTS_0``, among its
+        # items. ``values`` has the values that will be written, by name.
         warnings = {}
         for keeps_names in (False, True):
             new_keys = keys_by_variable(self._prefix, added, keeps_names=keeps_names)
@@ -126,19 +114,14 @@ class TargetFolder:
         return candidates[0]
 
     def _keys_by_kept_name(self) -> dict[str, str]:
-        """Map the variables of ``run --keep-names`` to their keys.
-
-        For example, ``Db__Host`` maps to ``shop/Db/Host``. Leave out a variable that several keys
-        give.
-        """
+        # Map the variables of ``run --keep-names`` to their keys, such as ``Db__Host`` to
+        # ``shop/Db/Host``. Leave out a variable that several keys give.
         groups = keys_by_variable(self._prefix, self._permanent_keys(), keeps_names=True)
         return {name: keys[0] for name, keys in groups.items() if len(keys) == 1}
 
     def _possible_lists(self, variables: Collection[str], *, keeps_names: bool) -> Iterator[tuple[str, str]]:
-        """Yield each setting that could have one of ``variables`` as an item, as variable and key.
-
-        For ``RULES_0_PATH``, that is the setting ``RULES``.
-        """
+        # Yield the variable and the key of each setting that could have one of ``variables`` as an
+        # item. For ``RULES_0_PATH``, that is the setting ``RULES``.
         if not variables:
             return
         existing = keys_by_variable(self._prefix, self._permanent_keys(), keeps_names=keeps_names)
@@ -168,11 +151,8 @@ class TargetFolder:
 
     @cached_property
     def _similar(self) -> dict[str, Item]:
-        """The existing keys that have the stem of a name in the file.
-
-        No other key can matter, so the others are not kept in memory. Empty if the token may not
-        list the folder.
-        """
+        # The existing keys that have the stem of a name in the file. No other key can matter, so no
+        # other is kept in memory. Empty if the token may not list the folder.
         from minicloud.client import ErrorResponse
 
         stems = set(map(_stem, self._names))
@@ -190,9 +170,6 @@ class TargetFolder:
 
 
 def _stem(name: str) -> str:
-    """Return the letters before the first digit, in upper case.
-
-    A key shares them with all its variables: ``db/hosts``, ``db__hosts`` and ``DB_HOSTS_0`` give
-    ``DBHOSTS``.
-    """
+    # Return the letters before the first digit, in upper case. A key shares them with all its
+    # variables: ``db/hosts``, ``db__hosts`` and ``DB_HOSTS_0`` give ``DBHOSTS``.
     return _NOT_IN_STEM.sub("", name.upper())

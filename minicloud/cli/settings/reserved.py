@@ -8,6 +8,7 @@ is the safer protection.
 
 from __future__ import annotations
 
+# The reserved names, grouped by what they control. A trailing ``*`` matches any text.
 _PATTERNS_BY_EFFECT = {
     "which code runs": (
         # The system and its loader
@@ -40,7 +41,6 @@ _PATTERNS_BY_EFFECT = {
         "NODE_EXTRA_CA_CERTS NODE_TLS_REJECT_UNAUTHORIZED",
     ),
 }
-"""The reserved names, grouped by what they control. A trailing ``*`` matches any text."""
 
 _EFFECTS = {
     pattern: effect for effect, lines in _PATTERNS_BY_EFFECT.items() for line in lines for pattern in line.split()
@@ -50,12 +50,8 @@ _LONGEST_PATTERN = max(map(len, _EFFECTS))
 
 
 def effect_of(name: str) -> str:
-    """Return what a reserved variable controls, such as "which code runs".
-
-    Return ``""`` if the variable is not reserved.
-
-    The comparison ignores case, as Windows does.
-    """
+    # Return what a reserved variable controls, such as "which code runs", or ``""`` if it is not
+    # reserved. The comparison ignores case, as Windows does.
     name = name.upper()
     beginning = name[:_LONGEST_PATTERN]
     patterns = [name, *(f"{beginning[:length]}*" for length in range(1, len(beginning) + 1))]
