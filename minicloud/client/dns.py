@@ -8,19 +8,14 @@ from typing import TypeAlias
 
 from minicloud.client.guards.forks import start_thread
 
+# Starts the lookup of a host name, and later calls its second argument with the addresses or the
+# error.
 Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], None]
-"""A function that starts the lookup of a host name.
-
-It later calls its second argument with the addresses, or with the error.
-"""
 
 
 def resolve_in_thread(name: str, done: Callable[[list[str] | OSError], None]) -> None:
-    """Look up a name in a background thread. This is the default Resolver.
-
-    ``getaddrinfo`` cannot be interrupted. So it runs in a daemon thread, which does not delay the
-    shutdown of an event loop or of the process.
-    """
+    # ``getaddrinfo`` cannot be interrupted. So it runs in a daemon thread, which does not delay the
+    # shutdown of an event loop or of the process.
 
     def resolve() -> None:
         try:

@@ -23,12 +23,10 @@ class IdempotencyKeySeries:
         self.process = os.getpid()
 
     def next_key(self, random_digits: str) -> str:
-        """Return an Idempotency-Key that sorts after all earlier keys of this series.
-
-        The key ends in random digits, because a process can be cloned together with its process id,
-        as in a snapshot of a virtual machine. If both processes sent the same key, the nodes would
-        take the second write for a retry of the first, and it would be lost.
-        """
+        # The key sorts after all earlier keys of this series. It ends in random digits, because a
+        # process can be cloned together with its process id, as in a snapshot of a virtual machine.
+        # If both processes sent the same key, the nodes would take the second write for a retry of
+        # the first, and it would be lost.
         self._count += 1
         return f"minicloud:{self._name}:{self._count:012x}{random_digits[:12]}"
 
@@ -40,10 +38,7 @@ class IdleSeries:
         self._idle: list[IdempotencyKeySeries] = []
 
     def take(self) -> IdempotencyKeySeries | None:
-        """Take a series from the pool, or return None if the pool is empty.
-
-        A forked child drops the series that it has inherited, because its parent still uses them.
-        """
+        # A forked child drops the series that it has inherited, because its parent still uses them.
         while True:
             try:
                 series = self._idle.pop()
@@ -53,9 +48,7 @@ class IdleSeries:
                 return series
 
     def give_back(self, series: IdempotencyKeySeries) -> None:
-        """Return a series to the pool, so that another call can use it."""
         self._idle.append(series)
 
     def clear(self) -> None:
-        """Drop all idle series."""
         self._idle.clear()

@@ -14,8 +14,7 @@ from weakref import WeakKeyDictionary
 class Holder(Protocol):
     """A lock or a lease that is held."""
 
-    def notice_refusal(self, servers: Collection[str], claim: str, reason: str) -> None:
-        """See :meth:`LockRegistry.report_refusal`."""
+    def notice_refusal(self, servers: Collection[str], claim: str, reason: str) -> None: ...
 
 
 class LockRegistry:
@@ -25,7 +24,6 @@ class LockRegistry:
         self._holders: WeakKeyDictionary[Holder, bool] = WeakKeyDictionary()
 
     def add(self, holder: Holder) -> None:
-        """Report refusals to ``holder`` from now on."""
         self._holders[holder] = True
 
     def remove(self, holder: Holder) -> bool:
@@ -33,10 +31,8 @@ class LockRegistry:
         return self._holders.pop(holder, False)
 
     def report_refusal(self, servers: Collection[str], claim: str, reason: str) -> None:
-        """Tell all holders that the cluster with these ``servers`` has refused a write.
-
-        ``claim`` is what the write relied on: a fence such as ``deploy:35``, or the id of a lease.
-        """
+        # Tell all holders that the cluster with these ``servers`` has refused a write. ``claim`` is
+        # what the write relied on: a fence such as ``deploy:35``, or the id of a lease.
         for reference in self._holders.keyrefs():
             if (holder := reference()) is not None:
                 holder.notice_refusal(servers, claim, reason)

@@ -16,8 +16,7 @@ from minicloud.client.idempotency_keys import IdleSeries
 from minicloud.client.lock_registry import LockRegistry
 from minicloud.common.system.clock import monotonic
 
-ID_BYTES = 16
-"""Size of a random id. A UUID has the same size, so collisions are just as unlikely."""
+ID_BYTES = 16  # A UUID has the same size, so collisions are just as unlikely.
 
 
 @frozen(eq=False)
@@ -28,25 +27,18 @@ class Runtime:
     is a simulated one.
     """
 
-    now: Callable[[], float] = monotonic
-    """Returns a monotonic time in seconds."""
+    now: Callable[[], float] = monotonic  # Returns a monotonic time in seconds.
+    # The source of ids and of backoff jitter. The default has no state, so forked or cloned
+    # processes get different numbers.
     random: Random = field(factory=SystemRandom)
-    """The source of random ids and of backoff jitter.
-
-    The default has no state, so forked or cloned processes get different numbers.
-    """
     resolver: Resolver = resolve_in_thread
+    # All clients of this runtime share the pool, so that a short-lived client need not start a new
+    # series.
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
-    """The pool of unused Idempotency-Key sequences; see the module ``idempotency_keys``.
-
-    All clients of this runtime share it, so that a short-lived client does not have to start a new
-    sequence.
-    """
+    # The locks and leases that the clients of this runtime hold.
     lock_registry: LockRegistry = field(factory=LockRegistry, init=False)
-    """The locks and leases that the clients of this runtime hold."""
 
     def new_id(self) -> str:
-        """Return a random id, in hexadecimal digits."""
         return self.random.randbytes(ID_BYTES).hex()
 
 

@@ -35,19 +35,12 @@ class StaleReads:
     values and its backups may be older than those that it served before.
     """
 
+    # The servers that have answered without having heard from a leader.
     restarted_servers: set[str] = field(factory=set)
-    """The servers that have answered without having heard from a leader."""
-    logs: bool = True
-    """Whether to log a warning, once for each such server.
-
-    ``cloudctl`` turns this off, and prints its own warning.
-    """
+    logs: bool = True  # Whether to warn once for each such server. ``cloudctl`` prints its own warning instead.
 
     def check(self, request: ClientRequest, response: NodeResponse) -> None:
-        """Warn if this is a stale read from a node without leader contact.
-
-        In that case, also record the server.
-        """
+        # If this is a stale read from a node without leader contact, warn, and record the server.
         if response.status >= 400 or not _STALE_FLAG.search(request.target):
             return
         if response.header("Minicloud-Last-Contact-Ms") or response.server in self.restarted_servers:

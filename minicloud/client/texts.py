@@ -17,7 +17,7 @@ class NotText(ValueError, AttributeError):
 
 
 def text_of(key: str, value: bytes, error: type[ValueError] = ValueError) -> str:
-    """Return the value of ``key`` as text. Raises ``error`` if the value is not UTF-8."""
+    """Raises ``error`` if the value is not UTF-8."""
     with suppress(UnicodeDecodeError):  # That error contains the value.
         return value.decode("utf-8")
     raise error(f"the value of the key {key!r} is not text in UTF-8")

@@ -14,18 +14,13 @@ from minicloud.client.requests import ClientRequest, query
 from minicloud.client.transports.interface import NodeResponse
 from minicloud.common.durations import format_ttl
 
+# The first request only finds a live node, and learns the key's revision. Later requests pass that
+# revision, so no change is missed between two requests.
 FIRST_POLL_S = 0.1
-"""How long the first request waits, in seconds.
 
-Its purpose is to find a live node and to learn the key's revision. Later requests pass that
-revision, so no change is missed between two requests.
-"""
+POLL_S = 5.0  # How long each further request waits. Requests for a lock use the same limit.
 
-POLL_S = 5.0
-"""How long each further request waits, in seconds. Requests for a lock use the same limit."""
-
-_SHORTEST_S = 0.001
-"""The shortest possible wait, in seconds. Nodes measure waits in milliseconds."""
+_SHORTEST_S = 0.001  # Nodes measure waits in milliseconds.
 
 
 async def wait_for_change(
@@ -36,11 +31,9 @@ async def wait_for_change(
     wait_s: float,
     after: int | None,
 ) -> NodeResponse:
-    """Send ``read`` until its key changes after the revision ``after``, and return the response.
-
-    If the key does not change within ``wait_s`` seconds, the response is a 304. ``send`` is called
-    with the request, and with the number of seconds to add to the usual timeout.
-    """
+    # Send ``read`` until its key changes after the revision ``after``. If it does not change within
+    # ``wait_s``, the response is a 304. ``send`` is called with the request, and with the number of
+    # seconds to add to the usual timeout.
     until = now() + wait_s
     left_s = wait_s
     poll_s = min(FIRST_POLL_S, left_s)

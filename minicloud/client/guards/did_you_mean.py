@@ -42,11 +42,9 @@ class NamesItsMethods:
 
 
 def names_its_keywords(method: _Method) -> _Method:
-    """Decorate a method, so that the error for an unknown keyword names the right ones.
-
-    Do not use it for a coroutine method. A plain wrapper would hide from mocks that the method is
-    one, and an asynchronous wrapper would delay the error until the call is awaited.
-    """
+    # Let the error for an unknown keyword name the right ones. Do not decorate a coroutine method:
+    # a plain wrapper would hide from mocks that the method is one, and an asynchronous wrapper
+    # would delay the error until the call is awaited.
     signature = inspect.signature(method)
     names = [f"*{name}" if each.kind is each.VAR_POSITIONAL else name for name, each in signature.parameters.items()]
     known = frozenset(names)

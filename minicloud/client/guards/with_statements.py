@@ -22,12 +22,10 @@ from typing import Any, TypeVar, cast
 
 _Method = TypeVar("_Method", bound=Callable[..., None])
 
+# The bytecode with which a ``with`` statement looks up ``__exit__``. The first is for Python up to
+# 3.13, and the second for 3.14 and later. If a later Python has another, no statement is tracked,
+# and no lock is released early.
 _WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")
-"""The bytecode with which a ``with`` statement looks up ``__exit__``.
-
-The first is for Python up to 3.13, and the second for 3.14 and later. If a later Python has
-another, no statement is tracked, and no lock is released early.
-"""
 
 
 def _is_called_by_with(frame: FrameType | None) -> bool:
@@ -64,11 +62,9 @@ def tracked_exit(method: _Method) -> _Method:
 
 
 def track_statement(manager: object) -> Callable[[], bool]:
-    """Return a function that tells whether the ``with`` that is entering ``manager`` has ended.
-
-    Call this first in ``__enter__``. If the program has called ``__enter__`` itself, or through an
-    ``ExitStack``, there is no such statement, and the function always returns False.
-    """
+    # Return a function that tells whether the ``with`` that is entering ``manager`` has ended. Call
+    # this first in ``__enter__``. If the program has called ``__enter__`` itself, or through an
+    # ``ExitStack``, there is no such statement, and the function always returns False.
     reference = _last_lookup.bound_exit
     _last_lookup.bound_exit = None
     if reference is not None and (bound_exit := reference()) and bound_exit.args[0] is manager:

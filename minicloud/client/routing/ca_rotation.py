@@ -21,14 +21,11 @@ from minicloud.client.routing.addresses import Addresses
 from minicloud.client.transports.interface import Transport
 from minicloud.client_config.connection import is_https
 
-LOOK_S = 5.0
-"""The time between two reads of the CA file, in seconds."""
+LOOK_S = 5.0  # between two reads of the CA file
 
+# Handshakes for the same file keep failing until the operator has replaced the nodes' certificates,
+# which may take days.
 LONGEST_BACKOFF_S = 600.0
-"""The longest time between two handshakes for the same file, in seconds.
-
-They keep failing until the operator has replaced the nodes' certificates, which may take days.
-"""
 
 
 @define
@@ -38,16 +35,13 @@ class CaRotation:
     _transport: Transport
     _addresses: Addresses
     _accept: Callable[[bytes], object]
-    next_look_at: float = inf
-    """When ``look`` is due. Infinity if the client does not follow a folder."""
+    next_look_at: float = inf  # When ``look`` is due. Infinity if the client does not follow a folder.
     _files: CredentialFiles | None = None
-    _tried: bytes = b""
-    """The content of the file at the last handshake."""
+    _tried: bytes = b""  # The content of the file at the last handshake.
     _backoff_s: float = LOOK_S
     _next_try_at: float = -inf
 
     def follow(self, files: CredentialFiles) -> None:
-        """Begin to look at the CA file among these files."""
         self._files = files
         self.next_look_at = self._transport.now() + LOOK_S
 

@@ -35,10 +35,8 @@ def may_be_forgotten(request: ClientRequest, refusal: ProblemDetails) -> bool:
 
 
 def can_make_final(request: ClientRequest) -> bool:
-    """Return whether the empty transaction proves that the request writes nothing.
-
-    That transaction blocks only one step of a request.
-    """
+    # Return whether the empty transaction proves that the request writes nothing. It blocks only
+    # one step of a request.
     return not (request.overwrites or request.has_steps)
 
 
@@ -50,9 +48,6 @@ def unseen_attempt(request: ClientRequest, server: str) -> FailedAttempt | None:
 
 
 def finalizing_request(refused: ClientRequest) -> ClientRequest:
-    """Return the empty transaction for a refused write.
-
-    It needs the same token, to which the Idempotency-Key belongs.
-    """
+    # The empty transaction needs the refused write's token, to which the Idempotency-Key belongs.
     empty = write_request("POST", "/txn", JSON_HEADERS, b"{}")
     return evolve(empty, idempotency_key=refused.idempotency_key, token=refused.token)

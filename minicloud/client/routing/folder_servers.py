@@ -30,15 +30,11 @@ from minicloud.client.routing.tokens import TokenPolicy
 from minicloud.client.transports.interface import Signal, Transport
 from minicloud.client_config.connection import is_https
 
+# The least time between two reads of the folder. It is long enough to copy three files, and short
+# enough for a lock with a ttl of 10 s to be renewed at a new server.
 SETTLE_S = 2.0
-"""The least time between two reads of the folder, in seconds.
 
-It is long enough to copy three files, and short enough for a lock with a ttl of 10 s to be renewed
-at a new server.
-"""
-
-HANDSHAKES_S = 3 * READ_TIMEOUT_S
-"""How long the new servers have to prove themselves, in seconds: a lookup, and two addresses."""
+HANDSHAKES_S = 3 * READ_TIMEOUT_S  # New servers get the time for a lookup and two addresses to prove themselves.
 
 _PROBE = ClientRequest("GET", "/health")
 
@@ -53,18 +49,13 @@ class FolderServers:
     _order: ServerOrder
     _addresses: Addresses
     _tokens: TokenPolicy
-    files: CredentialFiles | None = None
-    """None if the servers were given explicitly. They then never change."""
+    files: CredentialFiles | None = None  # None if the servers were given explicitly. They then never change.
     _next_read_at: float = -inf
+    # When the check of a new list ends at the latest. A flag would stay set for ever in a forked
+    # child, which does not inherit the thread that clears it.
     _checking_until: float = -inf
-    """When the check of a new list ends at the latest.
-
-    A flag would stay set for ever in a forked child, which does not inherit the thread that clears
-    it.
-    """
     _checked: Signal = field(factory=Signal)
-    _failed: set[str] = field(factory=set)
-    """The servers that have failed during that check."""
+    _failed: set[str] = field(factory=set)  # The servers that have failed during that check.
     _last_warning: str = ""
 
     def note_failure(self, server: str) -> None:
@@ -147,10 +138,8 @@ class FolderServers:
         return set(proven)
 
     async def _completes_handshake(self, server: str) -> bool:
-        """Return whether the server responds to a request without a token, with any status.
-
-        This bypasses ``sender``, which would read a new CA if the certificate is refused.
-        """
+        # Return whether the server responds to a request without a token, with any status. This
+        # bypasses ``sender``, which would read a new CA if the certificate is refused.
         if await self._addresses.look_up(server, READ_TIMEOUT_S):
             return False
         with suppress(ClientClosed):

@@ -25,31 +25,22 @@ from minicloud.client.transports.interface import BodyStream, Outcome, Signal, T
 
 @define
 class HedgedRequest:
-    """One request that may be in progress on several connections at once.
-
-    ``send`` makes one attempt.
-    """
+    """One request that may be in progress on several connections. ``send`` makes one attempt."""
 
     _transport: Transport
     _send: Callable[[str], Awaitable[Outcome]]
+    # Pairs of a server and its result, in order of arrival. Only the first pair is used.
     _results: list[tuple[str, Outcome | Exception]] = field(factory=list)
-    """Pairs of a server and its result, in order of arrival. Only the first pair is used."""
     _arrived: Signal = field(factory=Signal)
 
     async def race(self, first: str, others: Sequence[str], head_start_s: float) -> tuple[str, Outcome]:
-        """Send the read to ``first``, and after ``head_start_s`` seconds to ``others``, too.
-
-        Return ``first`` and its outcome, or another server and its response if that arrives
-        earlier.
-        """
+        # Send the read to ``first``, and after ``head_start_s`` to ``others``, too. Return
+        # ``first`` and its outcome, or another server and its response if that arrives earlier.
         return await self._run(first, others, [head_start_s])
 
     async def repeat(self, server: str, waits_s: Iterable[float], may_repeat: Callable[[], bool]) -> Outcome:
-        """Send the request to ``server``, and again after each wait if ``may_repeat()`` is true.
-
-        Return the outcome of the first attempt, or the response to a later one if that arrives
-        earlier.
-        """
+        # Send the request again after each wait if ``may_repeat()`` is true. Return the outcome of
+        # the first attempt, or the response to a later one if that arrives earlier.
         _, outcome = await self._run(server, [server], waits_s, may_repeat)
         return outcome
 
@@ -91,10 +82,7 @@ class HedgedRequest:
             self._end(server)
 
     async def _ask_others(self, servers: Sequence[str]) -> None:
-        """Try the other servers in turn.
-
-        Ignore their failures: the first server may still succeed.
-        """
+        # Try the servers in turn, and ignore their failures: the first server may still succeed.
         for server in servers:
             if self.is_over():
                 return
@@ -104,10 +92,8 @@ class HedgedRequest:
                     await self._offer(server, outcome)
 
     async def _offer(self, server: str, result: Outcome | Exception) -> None:
-        """Record a result. If it is a stream that has lost the race, close it.
-
-        A thread cannot be cancelled, so its stream may arrive after the race is over.
-        """
+        # Close a stream that has lost the race. A thread cannot be cancelled, so its stream may
+        # arrive after the race is over.
         self._results.append((server, result))
         self._arrived.notify()
         _, winner = self._results[0]
@@ -115,10 +101,7 @@ class HedgedRequest:
             await result.close()
 
     def _end(self, server: str) -> None:
-        """End the race, so that no later result can win.
-
-        If there is no result yet, the attempts were cancelled because the client was closed.
-        Appending ClientClosed then makes it the first result, which ``race`` raises.
-        """
+        # No later result can win. If there is no result yet, the attempts were cancelled because
+        # the client was closed. ClientClosed then becomes the first result, which ``race`` raises.
         self._results.append((server, ClientClosed()))
         self._arrived.notify()

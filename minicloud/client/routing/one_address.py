@@ -43,23 +43,18 @@ from minicloud.client.routing.timeouts import READ_TIMEOUT_S, REPEAT_S, SHORTEST
 from minicloud.client.transports.interface import Outcome, Signal, Transport
 from minicloud.common.durations import MAX_TIMEOUT_S
 
-EQUAL_INTERVALS = 4
-"""How many repetitions follow at equal intervals. Each further interval is twice as long."""
+EQUAL_INTERVALS = 4  # How many repetitions follow at equal intervals. Each further interval is twice as long.
 
+# Added to an interval, so that an attempt that cannot connect has failed before it is repeated.
 _CONNECT_MARGIN_S = 0.1
-"""Added to an interval, so that an attempt that cannot connect has failed before it is repeated."""
 
 
 @define
 class _Attempts:
-    """Counts the concurrent attempts of a request.
-
-    A write has clearly failed only if all were refused.
-    """
+    # Counts a request's concurrent attempts. A write has clearly failed only if all were refused.
 
     begun: int = 1
-    refusals: list[FailedAttempt] = field(factory=list)
-    """The attempts that have certainly changed nothing."""
+    refusals: list[FailedAttempt] = field(factory=list)  # The attempts that have certainly changed nothing.
     refused: Signal = field(factory=Signal)
     has_first_ended: bool = False
 
@@ -73,17 +68,13 @@ class _Attempts:
 
 @define
 class PatientRetries:
-    """Sends the attempts that the module docstring describes."""
-
     _transport: Transport
     _order: ServerOrder
     _addresses: Addresses
     _sender: AttemptSender
     _redirects: Redirects
-    _repeated_at: float = -inf
-    """When any call last sent a repetition."""
-    _unanswered: int = 0
-    """How many repetitions all calls have sent since the last response."""
+    _repeated_at: float = -inf  # When any call last sent a repetition.
+    _unanswered: int = 0  # How many repetitions all calls have sent since the last response.
 
     def applies_to(self, server: str, request: ClientRequest, call: Call) -> bool:
         """Return whether ``request``, which is the call's own or its ping, is sent in this way."""

@@ -29,14 +29,11 @@ from minicloud.client.routing.server_order import ServerOrder
 from minicloud.client.routing.timeouts import READ_TIMEOUT_S, SHORTEST_RETRY_S
 from minicloud.client.transports.interface import Outcome, Signal, Transport
 
-PING = ClientRequest("GET", "/raft/ping", waits=True)
-"""A request that succeeds if the node and its leader are alive."""
+PING = ClientRequest("GET", "/raft/ping", waits=True)  # A request that succeeds if the node and its leader are alive.
 
 
 @frozen
 class Pings:
-    """Adds pings to the writes that the module docstring lists. Other requests get no pings."""
-
     _transport: Transport
     _order: ServerOrder
     _sender: AttemptSender
@@ -44,10 +41,7 @@ class Pings:
     _patient: PatientRetries
 
     async def send(self, server: str, call: Call, until: float = inf) -> Outcome:
-        """Send the call's request to a server, with the pings that it needs.
-
-        ``until``: an earlier deadline.
-        """
+        # Send the call's request with the pings that it needs. ``until`` is an earlier deadline.
         request = call.request
         if not needs_ping(call):
             if self._patient.applies_to(server, request, call):
@@ -83,20 +77,15 @@ class Pings:
         return outcome
 
     def _has_other_nodes(self, server: str, call: Call) -> bool:
-        """Return whether a retry could reach another node.
-
-        If different nodes have responded to the pings, the address is that of a load balancer. A
-        failed ping then shows that one of its nodes is in trouble, which may be ours.
-        """
+        # Return whether a retry could reach another node. If different nodes have responded to the
+        # pings, the address is that of a load balancer. A failed ping then shows that one of its
+        # nodes is in trouble, which may be ours.
         is_balanced = len(call.pinged_nodes) > 1 and call.request.is_harmless_twice
         return is_balanced or self._order.has_others(server)
 
     async def _reason_to_abandon(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
-        """Ping the server while it is still working on the call's request.
-
-        Return a FailedAttempt if the request should be abandoned and sent again, or None if it may
-        still succeed.
-        """
+        # Ping the server while it works on the call's request. Return a FailedAttempt if the
+        # request should be abandoned and sent again, or None if it may still succeed.
         ping = await self._ping(server, call)
         reason = _change_between(first_ping, ping)
         if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._has_other_nodes(server, call):
@@ -119,10 +108,8 @@ def needs_ping(call: Call) -> bool:
 
 
 def _silence_costs_too_much(call: Call) -> bool:
-    """Return whether a hung server would delay the call for long, or leave no time for a retry.
-
-    For example, ``forget`` with a timeout of 3 s allows its server 1.5 s more than the usual 2 s.
-    """
+    # Return whether a hung server would delay the call for long, or leave no time for a retry. For
+    # example, ``forget`` with a timeout of 3 s allows its server 1.5 s more than the usual 2 s.
     delay_s = call.request.delay_s
     limits = call.limits
     left_after_ping_s = limits.deadline + limits.extra_s - limits.started_at - READ_TIMEOUT_S
@@ -130,28 +117,20 @@ def _silence_costs_too_much(call: Call) -> bool:
 
 
 def _needs_further_pings(request: ClientRequest) -> bool:
-    """Return whether to keep pinging while the request is in progress.
-
-    A request with a large body gets no further pings: on a slow link, the upload could delay them.
-    """
+    # A request with a large body gets no further pings: on a slow link, the upload could delay
+    # them.
     return request.can_repeat and request.upload is None and len(request.body or b"") <= PIECE_BYTES
 
 
 def _has_failed(ping: Outcome) -> bool:
-    """Return whether a server has failed a ping.
-
-    A 404 is not a failure, because a proxy may forward only some routes, and block the ping.
-    """
+    """A 404 is not a failure, because a proxy may forward only some routes, and block the ping."""
     return isinstance(ping, FailedAttempt) and (ping.problem is None or ping.problem.status != 404)
 
 
 def _change_between(first: Outcome, later: Outcome) -> str:
-    """Describe an election or a restart between two pings. The result is empty if there was none.
-
-    After either event, the request may never get a response. For example, a machine that loses
-    power does not close its connections. Once it has restarted, the pings succeed, but the request
-    has been lost.
-    """
+    # Describe an election or a restart between two pings, or return "". After either event, the
+    # request may never get a response. For example, a machine that loses power does not close its
+    # connections. Once it has restarted, the pings succeed, but the request has been lost.
     if isinstance(first, FailedAttempt) or isinstance(later, FailedAttempt):
         return ""
 
@@ -172,15 +151,13 @@ async def _supervised(
     send_and_follow: Callable[[Callable[[], bool]], Awaitable[Outcome]],
     reason_to_abandon: Callable[[], Awaitable[FailedAttempt | None]],
 ) -> Outcome:
-    """Send a request, and return its outcome, unless ``reason_to_abandon`` first returns a failure.
-
-    ``reason_to_abandon`` is called every READ_TIMEOUT_S while the request is in progress.
-
-    An abandoned request may keep running, because a thread cannot be cancelled. So
-    ``send_and_follow`` is given a function that returns whether the request was abandoned, and it
-    must then send nothing more. Otherwise, it could follow a redirect that arrives very late. By
-    then, the nodes might have forgotten the Idempotency-Key, and would apply the write again.
-    """
+    # Send a request, and return its outcome, unless ``reason_to_abandon``, which is called every
+    # READ_TIMEOUT_S, first returns a failure.
+    #
+    # An abandoned request may keep running, because a thread cannot be cancelled. So
+    # ``send_and_follow`` is given a function that returns whether the request was abandoned, and it
+    # must then send nothing more. Otherwise, it could follow a redirect that arrives very late. By
+    # then, the nodes might have forgotten the Idempotency-Key, and would apply the write again.
     was_abandoned = False
     ended = Signal()
     outcomes: list[Outcome | Exception] = []

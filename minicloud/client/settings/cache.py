@@ -20,11 +20,9 @@ from minicloud.common.system.private_files import replace_private
 
 _FORMAT = "minicloud-settings-cache"
 
+# Every cache file begins with these bytes, even a damaged one. We never overwrite a file that
+# begins differently, because it may be one of the user's own files.
 _BEGINNING = b'{"format":"%b"' % _FORMAT.encode()
-"""Every cache file begins with these bytes, even a damaged one.
-
-We never overwrite a file that begins differently, because it may be one of the user's own files.
-"""
 
 ADVICE = "Give another file, or delete this one."
 
@@ -34,18 +32,15 @@ _log = logging.getLogger("minicloud")
 class _CacheDocument(msgspec.Struct, frozen=True, kw_only=True):
     format: str
     servers: tuple[str, ...]
-    saved_at: float
-    """When the file was written, as a Unix time."""
+    saved_at: float  # as a Unix time
     revision: int
     written_at: int
     values: dict[str, dict[str, bytes]]
 
 
 class SettingsCache:
-    """One cache file. The constructor raises ValueError if the file exists, but is not a cache.
-
-    ``log`` gets the level and the text of each message.
-    """
+    # The constructor raises ValueError if the file exists, but is not a cache. ``log`` gets the
+    # level and the text of each message.
 
     def __init__(
         self, file: str, servers: Sequence[str], prefixes: Sequence[str], log: Callable[[int, str], object] = _log.log
@@ -53,26 +48,19 @@ class SettingsCache:
         self.file = file
         self._log = log
         self._prefixes = prefixes
+        # Set if the file is for other prefixes or servers. It is then not used, and ``save``
+        # replaces it.
         self.mismatch = ""
-        """Set if the file is for other prefixes or servers.
-
-        It is not used, and ``save`` replaces it.
-        """
         self._servers = parse_servers(servers)
+        # The contents of the file at the start. If this is None, ``why_empty`` has the reason.
         self.state: PrefixState | None = None
-        """The contents of the file at the start. If this is None, ``why_empty`` has the reason."""
+        # An unreadable file is never overwritten, because it may belong to another user, or may not
+        # be a cache file.
         self.is_readable = True
-        """Whether the file could be read.
-
-        An unreadable file is never overwritten, because it may belong to another user, or may not
-        be a cache file.
-        """
         self._saved_at = 0.0
         self._contents: _CacheDocument | None = None
-        self._is_outdated = False
-        """Whether the last write has failed, so that the file lacks ``_contents``."""
-        self._writing = Lock()
-        """In cloudctl, both the main thread and the reactor's thread write the file."""
+        self._is_outdated = False  # Whether the last write has failed, so that the file lacks ``_contents``.
+        self._writing = Lock()  # In cloudctl, both the main thread and the reactor's thread write the file.
         if (contents := self._read()) is None:
             return
         if list(contents.values) != list(prefixes):
@@ -89,12 +77,10 @@ class SettingsCache:
 
     @property
     def age_s(self) -> float:
-        """The time since ``state`` was saved."""
         return max(time.time() - self._saved_at, 0.0)
 
     @property
     def why_empty(self) -> str:
-        """Why there is no ``state``."""
         if self.mismatch:
             return f"it {self.mismatch}"
         return "it is missing, empty or damaged" if self.is_readable else "it cannot be read"
@@ -125,7 +111,6 @@ class SettingsCache:
             self._write(contents)
 
     def retry(self) -> None:
-        """Repeat the last write if it has failed."""
         with self._writing:
             if self._is_outdated and self._contents is not None:
                 self._write(self._contents)
@@ -173,7 +158,7 @@ class SettingsCache:
 
 
 def _parse(data: bytes) -> _CacheDocument | None:
-    """Return the contents of a cache file, or None if it is empty or damaged."""
+    """Return None if the cache file is empty or damaged."""
     try:
         contents = msgspec.json.decode(data, type=_CacheDocument)
         parse_servers(contents.servers)

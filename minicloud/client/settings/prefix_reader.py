@@ -37,49 +37,37 @@ from minicloud.client.session import session_of
 from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal
 
+# The limit on the keys and values of one prefix together. They are meant to become environment
+# variables, for which operating systems allow less than this.
 MAX_PREFIX_BYTES = 8 * 1024 * 1024
-"""The limit on the total size of the keys and values of one prefix.
 
-They are meant to be passed to a program as environment variables, for which operating systems allow
-less than this.
-"""
-
-MAX_ATTEMPTS = 3
-"""How many times a read is attempted. The loss of a node or a restore can interrupt its replay."""
+MAX_ATTEMPTS = 3  # How many times a read is attempted. The loss of a node or a restore can interrupt its replay.
 
 
 @frozen
 class PrefixState:
     """The permanent keys of some prefixes, as they were at ``revision``."""
 
+    # Maps each prefix to its keys and values. The keys include the prefix.
     values: Mapping[str, Mapping[str, bytes]] = field(repr=False)
-    """Maps each prefix to its keys and values. The keys include the prefix."""
     revision: int
-    written_at: int
-    """The highest revision at which one of these keys was written."""
+    written_at: int  # The highest revision at which one of these keys was written.
+    # The keys that were left out because they are not permanent. A cache does not keep them.
     temporary_keys: frozenset[str] = field(default=frozenset(), eq=False, repr=False)
-    """The keys that were left out because they are not permanent. A cache does not keep them."""
 
     @property
     def id(self) -> str:
-        """An id for this state that reveals nothing about the values.
-
-        It consists of ``written_at`` and the number of keys, as in ``14:3``.
-
-        If two states of the same prefixes have the same id, they have the same keys and values.
-        That is because a write raises ``written_at``, and a delete lowers the number of keys. Equal
-        states can still have different ids, because an undo writes the old values at a new
-        revision.
-        """
+        # An id that reveals nothing about the values: ``written_at`` and the number of keys, as in
+        # ``14:3``. If two states of the same prefixes have the same id, they have the same keys and
+        # values. That is because a write raises ``written_at``, and a delete lowers the number of
+        # keys. Equal states can still have different ids, because an undo writes the old values at
+        # a new revision.
         return f"{self.written_at}:{sum(map(len, self.values.values()))}"
 
 
 def revision_of_change(state: PrefixState, before: PrefixState | None) -> int:
-    """Return the revision of the change that led to ``state``, as far as its keys reveal it.
-
-    A listing does not show when a key was deleted. So after a delete, return the revision at which
-    the keys were read.
-    """
+    # A listing does not show when a key was deleted. So after a delete, return the revision at
+    # which the keys were read.
     if before is not None and state.values != before.values and state.written_at <= before.revision:
         return state.revision
     return state.written_at or state.revision
@@ -90,16 +78,12 @@ class PermanentKeys:
     """The keys of one prefix that neither expire nor are locks."""
 
     values: dict[str, bytes] = field(factory=dict)
-    listed_at: int = 0
-    """The revision at which the first page of this prefix was listed."""
+    listed_at: int = 0  # The revision at which the first page of this prefix was listed.
     written_at: int = 0
     temporary_keys: set[str] = field(factory=set)
 
     def take(self, news: Item | WatchEvent) -> bool:
-        """Apply a listed key or a watch event to ``values``.
-
-        Return whether ``values`` has changed.
-        """
+        # Apply a listed key or a watch event to ``values``, and return whether that changed them.
         is_temporary = any(news.document.get(name) for name in ("expires_in", "lease", "lock"))
         if news.value is not None and is_temporary:
             self.temporary_keys.add(news.key)
@@ -118,8 +102,7 @@ class _Burst:
     """Counts the changes that the watches report during one call of ``wait_for_change``."""
 
     count: int = 0
-    revision: int = 0
-    """The revision of the newest change."""
+    revision: int = 0  # The revision of the newest change.
     may_lack_changes: bool = False
     noted: Signal = field(factory=Signal)
 
@@ -145,7 +128,7 @@ class PrefixReader:
         self.prefixes = prefixes
 
     async def read(self) -> PrefixState:
-        """Return the current state. Raises ClientError."""
+        """Raises ClientError."""
         for _ in range(MAX_ATTEMPTS - 1):
             with suppress(_ReplayCutOff):
                 return await self._read_once()
@@ -208,13 +191,10 @@ class PrefixReader:
         raise _ReplayCutOff(FailedAttempt(server, watch.trouble.removeprefix(f"{server}: ")))
 
     async def wait_for_change(self, state: PrefixState, *, quiet_s: float, longest_s: float) -> int:
-        """Wait until a key changes or a watch fails, and then until the changes have settled.
-
-        The changes have settled once no key has changed for ``quiet_s`` seconds. If keys keep
-        changing, stop waiting after about ``longest_s`` seconds. Return the revision of the last
-        change. Return 0 if a watch has failed before any change arrived; the next :meth:`read` then
-        reports the cause.
-        """
+        # Wait until a key changes or a watch fails, and then until no key has changed for
+        # ``quiet_s``. If keys keep changing, stop after about ``longest_s``. Return the revision of
+        # the last change, or 0 if a watch has failed before any change arrived; the next ``read``
+        # then reports the cause.
         burst = _Burst()
         watches = {prefix: self._watch(prefix, after=state.revision) for prefix in state.values}
         cancels = [self._transport.start(_follow(watches[prefix], state.values[prefix], burst)) for prefix in watches]

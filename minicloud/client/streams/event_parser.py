@@ -1,7 +1,4 @@
-"""Parses server-sent events, and the comments that nodes put between them.
-
-See the HTML standard, section 9.2.
-"""
+"""Parses server-sent events (HTML standard, section 9.2), and the comments between them."""
 
 from __future__ import annotations
 
@@ -15,32 +12,21 @@ class ServerEvent(NamedTuple):
 
     name: str
     data: str
-    id: str
-    """The most recent id in the stream, which may belong to an earlier event."""
+    id: str  # The most recent id in the stream, which may belong to an earlier event.
 
 
 @define
 class EventParser:
-    """Splits a stream into events."""
-
+    # A client sends this id when it reconnects, to resume from there. A node may also send an id
+    # without an event, just to advance that position.
     last_id: str = ""
-    """The last event id received.
-
-    A client sends it when it reconnects, to resume from there. A node may also send an id without
-    an event, just to advance that position.
-    """
+    # The comments that were completed by the last call of ``feed``. For example, the line ``:
+    # compacted: why`` appears as ``{"compacted": "why"}``.
     comments: dict[str, str] = field(factory=dict)
-    """The comments that were completed by the last call of ``feed``.
-
-    For example, the line ``: compacted: why`` appears as ``{"compacted": "why"}``.
-    """
+    # Whether any line so far had the syntax of server-sent events. If not, the response is probably
+    # not an event stream at all.
     has_fields: bool = False
-    """Whether any line so far had the syntax of server-sent events.
-
-    If not, the response is probably not an event stream at all.
-    """
-    _rest: bytes = b""
-    """The incomplete last line."""
+    _rest: bytes = b""  # The incomplete last line.
     # The parts of the event that is still incomplete:
     _name: str = ""
     _id: str | None = None
@@ -49,7 +35,6 @@ class EventParser:
 
     @property
     def waiting_bytes(self) -> int:
-        """Length of the incomplete last line."""
         return len(self._rest)
 
     def feed(self, piece: bytes) -> list[ServerEvent]:

@@ -27,27 +27,16 @@ from minicloud.client.results import WatchEvent
 class KnownKeys:
     """The keys that a watch with ``initial`` has reported."""
 
-    _revisions: dict[str, int] = field(factory=dict)
-    """The last reported revision of each key."""
+    _revisions: dict[str, int] = field(factory=dict)  # The last reported revision of each key.
     _cluster_id: str = ""
+    # The known keys that have not appeared in the new listing yet. None outside a listing.
     _missing: dict[str, int] | None = None
-    """The known keys that have not appeared in the new listing yet. None outside a listing."""
+    # The known keys that were reported by a previous cluster. Their revisions cannot be compared,
+    # because the same revision may have another value in the new cluster.
     _foreign: set[str] = field(factory=set)
-    """The known keys that were reported by a previous cluster.
-
-    Their revisions cannot be compared, because the same revision may have another value in the new
-    cluster.
-    """
-    _was_synced: bool = False
-    """Whether the first listing has ended.
-
-    The program gets a ``synced`` event only for the first listing.
-    """
+    _was_synced: bool = False  # The program gets a ``synced`` event only for the first listing.
+    # The latest event of a repeated listing, held back until we know whether it is the last one.
     _held: WatchEvent | None = None
-    """The latest event that a repeated listing has produced.
-
-    It is held back until we know whether it is the last event of that listing.
-    """
 
     def begin_listing(self, cluster_id: str) -> None:
         """Start comparing a new listing with the known keys."""

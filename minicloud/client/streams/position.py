@@ -9,15 +9,11 @@ from attrs import define
 class WatchPosition:
     """The progress of a watch, which outlasts its connections."""
 
-    last_id: str
-    """The id of the last event. Empty if there is none yet."""
+    last_id: str  # The id of the last event. Empty if there is none yet.
+    # Whether a listing of the current keys is in progress, or due on the next connection. The
+    # ``synced`` event ends the listing.
     is_listing: bool
-    """Whether a listing of the current keys is in progress, or due on the next connection.
-
-    The ``synced`` event ends the listing.
-    """
-    cluster_id: str = ""
-    """The id of the cluster that the events come from. Empty until a node has reported it."""
+    cluster_id: str = ""  # The id of the cluster that the events come from. Empty until a node has reported it.
 
     @property
     def resume_id(self) -> str:
@@ -31,14 +27,10 @@ class WatchPosition:
 
     @property
     def is_between_revisions(self) -> bool:
-        """Whether all events of the latest revision have arrived.
-
-        An event id such as ``17.2`` has a dot if more events of its revision may follow.
-        """
+        """An event id such as ``17.2`` has a dot if more events of its revision may follow."""
         return not self.is_listing and "." not in self.last_id
 
     def is_beyond(self, revision: int) -> bool:
-        """Return whether the last event belongs to a later revision than ``revision``."""
         own = self.last_id.partition(".")[0]
         return own.isascii() and own.isdigit() and int(own) > revision
 

@@ -20,13 +20,13 @@ from minicloud.client.settings.binding.fields import is_pydantic, model_validato
 from minicloud.client.settings.binding.model_types import Form
 from minicloud.client.settings.binding.slots import Slot
 
+# pydantic's codes for a value that it cannot read, as opposed to one that it refuses.
 _TYPE_ERROR_CODES = re.compile(
     r".*_(type|parsing|inexact)|enum|literal_error|is_instance_of|none_required|int_from_float"
 )
-"""pydantic's codes for a value that it cannot read, as opposed to one that it refuses."""
 
+# Anything else in the place of a name may be a line of a secret that has lost its quotes.
 _PLAIN_NAME = re.compile(r"[A-Za-z_][\w.-]{0,40}")
-"""Anything else in the place of a name may be a line of a secret that has lost its quotes."""
 
 _POST_INIT_METHODS = ("__post_init__", "__attrs_post_init__", "model_post_init")
 
@@ -83,7 +83,6 @@ def _record_detail(start: Slot, detail: Mapping[str, Any]) -> None:
 
 
 def _is_error_of_source(error: object) -> bool:
-    """Return whether pydantic-settings could not parse a variable."""
     return type(error).__name__ == "SettingsError"
 
 
@@ -151,11 +150,9 @@ def _is_programs_function(function: object) -> bool:
 
 
 def _failed_in_pydantic(model: Any, arguments: Mapping[str, Any], post_init: list[str]) -> list[str]:
-    """Build the model again, and call its "after" validators one by one.
-
-    pydantic's errors do not name a validator. But it fills an instance before these validators run,
-    so the instance shows how far the validation has come.
-    """
+    # Build the model again, and call its "after" validators one by one. pydantic's errors do not
+    # name a validator. But it fills an instance before these validators run, so the instance shows
+    # how far the validation has come.
     modes = model_validators_of(model)
     if not modes and not post_init:
         return []

@@ -27,21 +27,16 @@ from minicloud.client.settings.binding.instances import (
 )
 from minicloud.client.settings.binding.model_types import DeclaredType
 
+# Stands for a default model that we cannot compute, because its factory needs the other fields. The
+# keys must then set all of that model's fields.
 UNKNOWN_DEFAULT = object()
-"""Stands for a default model that we cannot compute, because its factory needs the other fields.
 
-The keys must then set all of that model's fields.
-"""
-
+# Each probe builds the whole model, so the fields of a larger model are probed in groups. That is
+# less exact: it overlooks a field that is computed only if another one of its group is set. So the
+# limit lies above the size of any usual class.
 _MAX_SINGLE_PROBES = 256
-"""Each probe builds the whole model, so the fields of a larger model are probed in groups.
 
-That is less exact: it overlooks a field that is computed only if another one of its group is set.
-So the limit lies above the size of any usual class.
-"""
-
-_PROBE_GROUPS = 8
-"""Neighbours go into different groups, because a field is often computed from its neighbours."""
+_PROBE_GROUPS = 8  # Neighbours go into different groups, because a field is often computed from its neighbours.
 
 
 def default_of(each: ModelField, declared_type: DeclaredType) -> Any:
@@ -71,10 +66,8 @@ def fields_of_default(model: DeclaredType, default: Any) -> Mapping[str, Any]:
 
 
 def fields_converted_again(model: DeclaredType, default: Any) -> set[str]:
-    """Return the fields of a default model that would change if we passed them to its class again.
-
-    For example, a validator that quotes a password would turn ``p%40ss`` into ``p%2540ss``.
-    """
+    # Return the fields of a default model that would change if we passed them to its class again.
+    # For example, a validator that quotes a password would turn ``p%40ss`` into ``p%2540ss``.
     values = fields_of_default(model, default)
     if not values or isinstance(default, dict):
         return set()
@@ -86,10 +79,8 @@ def fields_converted_again(model: DeclaredType, default: Any) -> set[str]:
 
 
 def fields_left_to_class(model: DeclaredType, default: Any) -> set[str]:
-    """Return the fields of a default model that get the same values if we do not pass them.
-
-    If the class computes such a field, like a URL from the host, the field then follows the keys.
-    """
+    # Return the fields of a default model that get the same values if we do not pass them. If the
+    # class computes such a field, like a URL from the host, the field then follows the keys.
     values = fields_of_default(model, default)
     # pydantic needs the tag to choose the class.
     candidates = [each for each, declared_type in model.fields if each.name in values and not declared_type.is_tag]
@@ -139,10 +130,8 @@ def _is_class_default(each: ModelField, value: Any) -> bool:
 
 
 def fields_set_by_own_code(model: DeclaredType, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
-    """Return the random fields of a pydantic model that get a fixed value if we do not pass them.
-
-    Its own ``__init__`` or a "before" validator may fill in a signing key from a vault.
-    """
+    # Return the random fields of a pydantic model that get a fixed value if we do not pass them.
+    # The model's own ``__init__`` or a "before" validator may fill in a signing key from a vault.
     if not names or not is_pydantic(model.kind) or not _may_add_arguments(model):
         return set()
     try:
@@ -159,10 +148,8 @@ def _may_add_arguments(model: DeclaredType) -> bool:
 
 
 def _probe(model: DeclaredType, values: Mapping[str, Any], without: Collection[str] = ()) -> dict[str, Any]:
-    """Build a model from copies of the values, and return its fields. Return none if it refuses.
-
-    The conversion reports such an error, unless the keys avoid it.
-    """
+    # Build a model from copies of the values, and return its fields, or ``{}`` if it refuses. The
+    # conversion reports such an error, unless the keys avoid it.
     passed = detached({name: value for name, value in values.items() if name not in without})
     damages = list(predict_damage(passed)) if model.is_left_to_pydantic else []
     arguments: dict[str, Any] = {}
@@ -196,10 +183,8 @@ def arguments_for(model: DeclaredType, instance: Any) -> dict[str, Any] | None:
 
 
 def sources_of(declared_type: DeclaredType) -> list[Any]:
-    """Return what a BaseSettings finds by itself, with one dict for each of its sources.
-
-    Its arguments usually override these sources. So we pass no default for a field that they set.
-    """
+    # Return what a BaseSettings finds by itself, with one dict for each of its sources. Its
+    # arguments usually override these sources. So we pass no default for a field that they set.
     try:
         _arguments, sources = _chosen_sources(declared_type.kind)
         return [source() for source in sources]
@@ -217,10 +202,7 @@ def sources_before_arguments(declared_type: DeclaredType) -> list[Any]:
 
 
 def ignores_arguments(declared_type: DeclaredType) -> bool:
-    """Return whether this is a BaseSettings that would drop our values.
-
-    Such a model reads only other sources.
-    """
+    """Return whether this is a BaseSettings that reads only other sources, and drops our values."""
     try:
         arguments, sources = _chosen_sources(declared_type.kind)
     except REFUSALS:  # The model's constructor meets the same error.

@@ -12,30 +12,26 @@ from enum import Enum
 
 from attrs import frozen
 
+# What a program's validator may raise. Some call ``sys.exit``, as they usually run at the start.
 REFUSALS = (Exception, SystemExit)
-"""What a program's validator may raise. Some call ``sys.exit``, as they usually run at the start.
-"""
 
-MAX_LISTED = 10
-"""A message names at most this many keys or choices in a row, and this many faults."""
+MAX_LISTED = 10  # A message names at most this many keys or choices in a row, and this many faults.
 
 
 @frozen
 class Fault:
     """One reason to refuse the keys, such as ``'shop/port': expected int (invalid)``."""
 
-    keys: tuple[str, ...]
-    """Empty if the cause lies outside the cluster, such as in a BaseSettings' own ``.env`` file."""
+    keys: tuple[str, ...]  # Empty if the cause lies outside the cluster, such as in a BaseSettings' own ``.env`` file.
     text: str
     code: str
+    # Whether any one of the keys may be the cause, because a check of a whole model has failed.
     is_ambiguous: bool = False
-    """Whether any one of the keys may be the cause, because a check of a whole model has failed."""
-    is_type_error: bool = False
-    """Whether the model could not use the type of a value, rather than refused the value."""
+    is_type_error: bool = False  # Whether the model could not use the type of a value, rather than refused the value.
 
 
 def explain(faults: Sequence[Fault], changed_keys: Collection[str] = ()) -> str:
-    """Return the message for some faults. ``changed_keys`` differ from the last valid settings."""
+    """``changed_keys`` differ from the last valid settings."""
     sentences = []
     for fault in faults:
         suspects = [key for key in fault.keys if fault.is_ambiguous and key in changed_keys]
@@ -45,12 +41,10 @@ def explain(faults: Sequence[Fault], changed_keys: Collection[str] = ()) -> str:
 
 
 def list_keys(keys: Iterable[str]) -> str:
-    """Return the keys in order and in quotes. A long list is cut."""
     return _join(", ", [repr(key) for key in sorted(keys)])
 
 
 def list_choices(choices: Iterable[object]) -> str:
-    """Return the values that a Literal or an enum declares. A long list is cut."""
     return _join(", ", [repr(choice.value if isinstance(choice, Enum) else choice) for choice in choices])
 
 

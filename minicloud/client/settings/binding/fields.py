@@ -22,37 +22,28 @@ class DeclaredName:
 
     name: str
     is_alias: bool = False
-    steps: tuple[str | int, ...] = ()
-    """The rest of an ``AliasPath``."""
+    steps: tuple[str | int, ...] = ()  # The rest of an ``AliasPath``.
 
 
 @frozen(kw_only=True)
 class ModelField:
-    """One field of a model."""
-
     name: str
     annotation: Any
+    # The name under which the model takes the value. pydantic's ``AliasPath`` has several parts.
+    # The tag of a Struct has none, because it only chooses the class.
     argument: tuple[str, ...]
-    """The name under which the model takes the value.
-
-    pydantic's ``AliasPath`` has several parts. The tag of a Struct has none, because it only
-    chooses the class.
-    """
     aliases: tuple[str, ...] = ()
     env_prefix: str = ""
     is_required: bool = False
     default: Any = field(default=None, repr=False)
     default_factory: Callable[[], Any] | None = None
-    parses_text: bool = False
-    """Whether a pydantic validator sees the value before its type is checked."""
+    parses_text: bool = False  # Whether a pydantic validator sees the value before its type is checked.
+    # False if pydantic validates an argument for this field, but not its default.
     is_default_treated_as_argument: bool = True
-    """False if pydantic validates an argument for this field, but not its default."""
-    is_checked: bool = False
-    """Whether pydantic has validators or constraints for this field."""
-    declared_names: tuple[DeclaredName, ...] = field()
-    """In the order of pydantic's preference."""
+    is_checked: bool = False  # Whether pydantic has validators or constraints for this field.
+    declared_names: tuple[DeclaredName, ...] = field()  # In the order of pydantic's preference.
+    # A key for this field begins with one of these names, if it is ``folded``, too.
     folded_names: tuple[str, ...] = field(init=False)
-    """A key for this field begins with one of these names, if it is ``folded``, too."""
 
     @declared_names.default
     def _declare_own_name(self) -> tuple[DeclaredName, ...]:
@@ -69,7 +60,7 @@ def folded(name: str) -> str:
 
 
 def set_argument(arguments: dict[str, Any], path: Sequence[str], value: Any) -> None:
-    """Put a value into a constructor's arguments. ``path`` is a field's ``argument``."""
+    """``path`` is a field's ``argument``."""
     if len(path) > 1:
         set_argument(arguments.setdefault(path[0], {}), path[1:], value)
     elif path:
@@ -77,7 +68,6 @@ def set_argument(arguments: dict[str, Any], path: Sequence[str], value: Any) -> 
 
 
 def is_pydantic(kind: object) -> bool:
-    """Return whether a type is a model or a dataclass of pydantic 2."""
     return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
 
 
@@ -267,23 +257,17 @@ def _all_alias_paths(alias: Any) -> list[tuple[Any, ...]]:
 class SettingsOptions:
     """The parts of a BaseSettings' ``model_config`` that apply to keys, too."""
 
-    prefix: str
-    """``env_prefix``."""
-    prefix_target: str
-    """``env_prefix_target``: whether the prefix is for fields' names, for aliases, or for all."""
-    delimiter: str
-    """``env_nested_delimiter``, or empty."""
-    max_split: int
-    """``env_nested_max_split``, or 0 if there is no limit."""
-    none_text: str | None
-    """``env_parse_none_str``."""
+    prefix: str  # ``env_prefix``
+    prefix_target: str  # ``env_prefix_target``: whether the prefix is for fields' names, for aliases, or for all.
+    delimiter: str  # ``env_nested_delimiter``, or empty
+    max_split: int  # ``env_nested_max_split``, or 0 if there is no limit
+    none_text: str | None  # ``env_parse_none_str``
     ignores_empty: bool
     parses_enums: bool
     is_case_sensitive: bool
     has_env_file: bool
 
     def prefix_for(self, *, is_alias: bool) -> str:
-        """Return what comes before a field's name or alias in the name of its variable."""
         return self.prefix if self.prefix_target in ("all", "alias" if is_alias else "variable") else ""
 
 

@@ -22,10 +22,9 @@ class Generated:
     """The first results of the factories that give another text or UUID each time."""
 
     def __init__(self) -> None:
+        # For each path, the result that is kept, and the second one that has differed from it.
         self._results: dict[tuple[object, ...], tuple[Any, Any] | None] = {}
-        """For each path, the result that is kept, and the second one that has differed from it."""
-        self._is_random: dict[object, bool] = {}
-        """For each factory that has been tried."""
+        self._is_random: dict[object, bool] = {}  # For each factory that has been tried.
 
     def is_random(self, each: ModelField, declared_type: DeclaredType) -> bool:
         """Return whether a field has a factory whose result is kept."""
@@ -37,11 +36,9 @@ class Generated:
         return self._is_random[identity]
 
     def default_at(self, path: tuple[object, ...], each: ModelField, declared_type: DeclaredType) -> Any:
-        """Return the default that the field at a path keeps, or None if it is left to its class.
-
-        If a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
-        Each call returns another copy of it, because validators may change it.
-        """
+        # Return the default that the field at a path keeps, or None if it is left to its class. If
+        # a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
+        # Each call returns another copy of it, because validators may change it.
         if each.default_factory is None or each.default_factory is declared_type.kind:
             return None
         if path not in self._results:

@@ -22,37 +22,27 @@ from minicloud.client.settings.binding.scalars import parse_json, read_scalar, u
 from minicloud.client.settings.binding.slots import Slot
 from minicloud.client.settings.binding.variables import variables_of
 
-_MAX_COMPARED_KEYS = 2000
-"""Comparing this many unknown keys with the fields can take about a second."""
+_MAX_COMPARED_KEYS = 2000  # Comparing this many unknown keys with the fields can take about a second.
 
-_MIN_SIMILARITY = 0.85
-"""The share of its characters that a name must have in common with the name of a field."""
+_MIN_SIMILARITY = 0.85  # The share of its characters that a name must have in common with the name of a field.
 
 _SHORT_NAME_LENGTH = 6
-_MIN_SIMILARITY_IF_SHORT = 0.75
-"""One wrong character is a larger share of a short name, as in ``prot`` for ``port``."""
+_MIN_SIMILARITY_IF_SHORT = 0.75  # One wrong character is a larger share of a short name, as in ``prot`` for ``port``.
 
-_MAX_EXHAUSTIVE = 30
-"""Each unknown name is compared with each field, unless there are more than this many of both."""
+_MAX_EXHAUSTIVE = 30  # Each unknown name is compared with each field, unless there are more than this many of both.
 
+# With how many names on each side of it in the alphabet an unknown name is compared otherwise. It
+# is also compared with the names that are one typo away.
 _NEIGHBOURS = 2
-"""With how many names on each side of it in the alphabet an unknown name is compared otherwise.
 
-It is also compared with the names that are one typo away.
-"""
-
-_MAX_INDEXED_LENGTH = 200
-"""A name in JSON may have megabytes, and its variants would need the square of that."""
+_MAX_INDEXED_LENGTH = 200  # A name in JSON may have megabytes, and its variants would need the square of that.
 
 
 class _UnsetFields:
-    """Finds the field whose name is most similar to an unknown one."""
-
     def __init__(self, paths_by_name: Mapping[str, Path], unknown_count: int) -> None:
         self._paths_by_name = paths_by_name
         self._names = sorted(paths_by_name)
-        self._names_by_variant: defaultdict[str, list[str]] = defaultdict(list)
-        """Empty if each name is compared."""
+        self._names_by_variant: defaultdict[str, list[str]] = defaultdict(list)  # Empty if each name is compared.
         if min(len(paths_by_name), unknown_count) > _MAX_EXHAUSTIVE:
             for name in self._names:
                 for variant in _variants_of(name):

@@ -19,8 +19,7 @@ from attrs import frozen
 from minicloud.client.settings.binding.faults import REFUSALS
 from minicloud.client.settings.binding.fields import is_model, is_pydantic
 
-ABSENT = object()
-"""Stands for an item or an attribute that a value does not have."""
+ABSENT = object()  # Stands for an item or an attribute that a value does not have.
 
 
 def parts_of(value: Any) -> dict[Any, Any]:
@@ -59,11 +58,9 @@ def _set_part(value: Any, name: Any, part: Any) -> None:
 
 
 def detached(value: Any, sibling: Any = ABSENT) -> Any:
-    """Return a copy of the models and collections in a value, which a validator may then change.
-
-    Other objects stay shared, because ``deepcopy`` fails for a lock or a client. ``sibling`` is
-    another result of the same factory. What both results share, such as a global, stays shared.
-    """
+    # Copy the models and collections in a value, which a validator may then change. Other objects
+    # stay shared, because ``deepcopy`` fails for a lock or a client. ``sibling`` is another result
+    # of the same factory. What both results share, such as a global, stays shared.
     return _copy(value, sibling, {})
 
 
@@ -138,11 +135,9 @@ def validated(model: Any, argument: Any) -> Any:
 class Damage:
     """How pydantic's result for an argument will differ from the instance that it stands for."""
 
-    path: tuple[Any, ...]
-    """The items that lead to the instance, if the argument is a collection."""
+    path: tuple[Any, ...]  # The items that lead to the instance, if the argument is a collection.
     instance: Any
-    trials: tuple[Any, Any]
-    """Two results. A part that differs between them, such as a timestamp, is *unpredictable*."""
+    trials: tuple[Any, Any]  # Two results. A part that differs between them, such as a timestamp, is *unpredictable*.
 
     def undo(self, result: Any) -> None:
         """Repair what pydantic has made of the argument, but keep an outer validator's changes."""
@@ -169,7 +164,6 @@ def _restore(result: Any, instance: Any, one: Any, other: Any, *, restores_unpre
 
 
 def differing_parts(one: Mapping[Any, Any], other: Mapping[Any, Any]) -> set[Any]:
-    """Return the names that have different values in two results of ``parts_of``."""
     return {name for name in one.keys() & other.keys() if not is_same(one[name], other[name])}
 
 

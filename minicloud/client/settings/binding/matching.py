@@ -23,32 +23,24 @@ class Entry:
     """A key on its way to a field, or a part of the JSON in that key's value."""
 
     key: str
-    layer: int
-    """The position of the key's prefix among the prefixes. A higher layer overrides a lower one."""
+    layer: int  # The position of the key's prefix among the prefixes. A higher layer overrides a lower one.
+    # The part of the name that is not matched yet. None once the entry has reached its field.
     rest: str | None = field(repr=False)
-    """The part of the name that is not matched yet. None once the entry has reached its field."""
     value: Any = field(repr=False)
-    is_in_json: bool = False
-    """If true, ``value`` is parsed already, and ``rest`` is as secret as a value."""
-    separator: str = "/"
-    """What came before ``rest``."""
-    route: tuple[str, ...] = ()
-    """The fields and items that the entry leads to, if it does not have their usual name."""
-    options: SettingsOptions | None = None
-    """Those of the BaseSettings that would read this key as a variable."""
-    has_used_alias: bool = False
-    """Whether the name has matched some field by the alias that a BaseSettings reads."""
+    is_in_json: bool = False  # If true, ``value`` is parsed already, and ``rest`` is as secret as a value.
+    separator: str = "/"  # What came before ``rest``.
+    route: tuple[str, ...] = ()  # The fields and items that the entry leads to, if it does not have their usual name.
+    options: SettingsOptions | None = None  # Those of the BaseSettings that would read this key as a variable.
+    has_used_alias: bool = False  # Whether the name has matched some field by the alias that a BaseSettings reads.
+    # The warning, if the name has matched a field that a BaseSettings reads only by its alias.
     bypassed_alias: str = ""
-    """The warning, if the name has matched a field that a BaseSettings reads only by its alias."""
 
     @property
     def name(self) -> str:
-        """``rest``, or empty once the entry has reached its field."""
         return self.rest or ""
 
     @property
     def is_by_alias(self) -> bool:
-        """Whether the name has used an alias, and has bypassed none."""
         return self.has_used_alias and not self.bypassed_alias
 
     def routed_to(self, route: tuple[str, ...]) -> Entry:
@@ -56,11 +48,9 @@ class Entry:
         return evolve(self, route=route, rest=self.rest if route else None)
 
     def parsed(self) -> Any:
-        """Return the value as parsed JSON, or else as text."""
         return self.value if self.is_in_json else parse_json(self.value)
 
     def part(self, value: Any, name: str | None = None) -> Entry:
-        """Return an entry for an item of this entry's JSON."""
         return evolve(self, rest=name, value=value, is_in_json=True)
 
 
@@ -71,15 +61,12 @@ class FieldMatch:
     field: ModelField
     declared_type: DeclaredType
     entry: Entry
-    name: str = ""
-    """The field's name or alias by which the entry has matched."""
+    name: str = ""  # The field's name or alias by which the entry has matched.
     has_env_prefix: bool = False
-    is_declared: bool = False
-    """Whether this is the name of a variable that the field's BaseSettings reads."""
+    is_declared: bool = False  # Whether this is the name of a variable that the field's BaseSettings reads.
 
     @property
     def whole_name(self) -> str:
-        """The name, with ``env_prefix`` if the entry has that."""
         return self.field.env_prefix + self.name if self.has_env_prefix else self.name
 
     @property
@@ -103,11 +90,9 @@ def is_taken(declared_type: DeclaredType, entry: Entry) -> bool:
 
 
 def match_fields(model: DeclaredType, entry: Entry) -> list[FieldMatch]:
-    """Return the field of a model that takes the entry, or all that share this name as an alias.
-
-    If several fields fit, a BaseSettings' own variable wins, then the longest name, then an alias,
-    and then the exact spelling.
-    """
+    # Return the field that takes the entry, or all that share this name as an alias. If several
+    # fit, a BaseSettings' own variable wins, then the longest name, then an alias, and then the
+    # exact spelling.
     by_field: dict[str, FieldMatch] = {}
     for found in match_names(model, entry):
         if found.field.name not in by_field and is_taken(found.declared_type, found.entry):
@@ -163,10 +148,9 @@ def _is_declared(model: DeclaredType, each: ModelField, name: str) -> bool:
 
 
 def with_alias_noted(model: DeclaredType, entry: Entry, found: FieldMatch) -> Entry:
-    """Return the entry of a match in a BaseSettings, and note whether it has used a needed alias.
-
-    pydantic-settings ignores ``PORT`` for ``port: int = Field(alias="POSTGRES_PORT")``. We do not.
-    """
+    # Return the entry of a match in a BaseSettings, and note whether it has used a needed alias.
+    # pydantic-settings ignores ``PORT`` for ``port: int = Field(alias="POSTGRES_PORT")``. We do
+    # not.
     each = found.field
     if not all(declared.is_alias for declared in each.declared_names):
         return found.entry
@@ -208,11 +192,9 @@ def _after(name: str, entry: Entry) -> Entry | None:
 
 
 def match_item(mapping: DeclaredType, entry: Entry) -> tuple[str, Entry]:
-    """Return the name of the dict's item that the entry sets, and the entry without that name.
-
-    These names are data, so we split as little as we can. In a ``dict[str, int]``, the key
-    ``limits/text/html`` sets the item ``text/html``.
-    """
+    # Return the name of the dict's item that the entry sets, and the entry without that name. These
+    # names are data, so we split as little as we can. In a ``dict[str, int]``, the key
+    # ``limits/text/html`` sets the item ``text/html``.
     if entry.route:
         return entry.route[0], entry.routed_to(entry.route[1:])
     rest = entry.name

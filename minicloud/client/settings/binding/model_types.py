@@ -55,15 +55,11 @@ class Form(Enum):
 
     ANY = auto()
     SCALAR = auto()
-    LIST = auto()
-    """Any number of items of the one type in ``members``. This includes sets."""
-    TUPLE = auto()
-    """One item for each type in ``members``."""
-    DICT = auto()
-    """``members`` has the type of the names, and the type of the values."""
+    LIST = auto()  # Any number of items of the one type in ``members``. This includes sets.
+    TUPLE = auto()  # One item for each type in ``members``.
+    DICT = auto()  # ``members`` has the type of the names, and the type of the values.
     MODEL = auto()
-    UNION = auto()
-    """``members`` has the alternatives other than None."""
+    UNION = auto()  # ``members`` has the alternatives other than None.
 
 
 @frozen(eq=False, repr=False)
@@ -71,31 +67,23 @@ class DeclaredType:
     """The type that a model, or one of its fields, declares."""
 
     form: Form
-    kind: Any
-    """The class, such as ``list``, or a whole ``Literal``."""
-    name: str
-    """The type as messages show it."""
+    kind: Any  # The class, such as ``list``, or a whole ``Literal``.
+    name: str  # The type as messages show it.
     members: Sequence[DeclaredType] = ()
     fields: Sequence[tuple[ModelField, DeclaredType]] = ()
-    annotation: Any = None
-    """Set for a union, with the notes that may tell pydantic how to choose a member."""
+    annotation: Any = None  # Set for a union, with the notes that may tell pydantic how to choose a member.
     allows_none: bool = False
+    # Whether pydantic builds the final value, in a check of this type or of an enclosing one. It
+    # gets plain dicts and lists, which its validators expect, and which BaseSettings can merge with
+    # the environment.
     is_left_to_pydantic: bool = False
-    """Whether pydantic builds the final value, in a check of this type or of an enclosing one.
-
-    It gets plain dicts and lists, which its validators expect, and which BaseSettings can merge
-    with the environment.
-    """
-    parses_text: bool = False
-    """Whether a pydantic validator sees the value before its type is checked."""
+    parses_text: bool = False  # Whether a pydantic validator sees the value before its type is checked.
+    # Whether this is a pydantic model with such a validator for all of its fields together.
     reads_its_input: bool = False
-    """Whether this is a pydantic model with such a validator for all of its fields together."""
-    has_own_check: bool = False
-    """Whether pydantic may show the value to the program's own code, such as any validator."""
-    options: SettingsOptions | None = None
-    """Set for a BaseSettings."""
+    has_own_check: bool = False  # Whether pydantic may show the value to the program's own code, such as any validator.
+    options: SettingsOptions | None = None  # Set for a BaseSettings.
+    # Each of these functions takes the value, and returns the final value or raises an error.
     checks: Sequence[Callable[[Any], Any]] = ()
-    """Each of these functions takes the value, and returns the final value or raises an error."""
 
     @property
     def choices(self) -> tuple[object, ...]:
@@ -113,12 +101,10 @@ class DeclaredType:
 
     @property
     def alternatives(self) -> Sequence[DeclaredType]:
-        """The members of a union, or else this type alone."""
         return [each for member in self.members for each in member.alternatives] if self.form is Form.UNION else [self]
 
     @property
     def takes_any_text(self) -> bool:
-        """Whether this is ``str``, ``Any``, or a union with one of them."""
         return any(each.form is Form.ANY or each.kind is str for each in self.alternatives)
 
     @property
@@ -173,10 +159,7 @@ def type_of_model(model: object) -> DeclaredType:
 
 
 def narrowed_to_default(declared_type: DeclaredType, default: object) -> DeclaredType:
-    """Return the type of ``Replica`` for ``db: Db = Replica()``.
-
-    This way, a key does not change the class.
-    """
+    """For ``db: Db = Replica()``, return ``Replica``, so that a key does not change the class."""
     if declared_type.form is not Form.MODEL or declared_type.kind not in type(default).__mro__[1:]:
         return declared_type
     try:
@@ -192,19 +175,12 @@ class _Scope:
 
     is_in_pydantic: bool = False
     type_arguments: Mapping[object, DeclaredType] = field(factory=dict)
+    # The ``type`` statements that are being described. Inside itself, such a type counts as Any.
     open_aliases: tuple[object, ...] = ()
-    """The ``type`` statements that are being described.
-
-    Inside itself, such a type counts as Any.
-    """
+    # The fields of the models so far. All scopes share this, because a model may contain itself.
     known_fields: dict[object, list[tuple[ModelField, DeclaredType]]] = field(factory=dict)
-    """The fields of the models so far.
-
-    All scopes share this, because a model may contain itself.
-    """
 
     def describe(self, annotation: Any) -> DeclaredType:
-        """Return the type of an annotation."""
         if not self.is_in_pydantic and _needs_pydantic(annotation):
             declared_type = evolve(self, is_in_pydantic=True).describe(annotation)
             check = partial(sys.modules["pydantic"].TypeAdapter(annotation).validate_python, strict=False)

@@ -33,7 +33,6 @@ from minicloud.client.settings.binding.variables import DefaultModel, Variable, 
 
 
 def entries_of(values: Mapping[str, Mapping[str, bytes]]) -> list[Entry]:
-    """Return an entry for each key of each prefix."""
     entries = []
     for layer, (prefix, by_key) in enumerate(values.items()):
         for key, value in sorted(by_key.items()):
@@ -55,23 +54,17 @@ def expiring_hints(model: DeclaredType, prefixes: Sequence[str], temporary_keys:
 
 
 class Selection:
-    """The entries that belong to a model.
-
-    With ``assumes_other_keys``, a name also counts if it needs a key that is not among the entries,
-    such as one that it overrides.
-    """
+    # The entries that belong to a model. With ``assumes_other_keys``, a name also counts if it
+    # needs a key that is not among the entries, such as one that it overrides.
 
     def __init__(self, model: DeclaredType, entries: Sequence[Entry], *, assumes_other_keys: bool = False) -> None:
-        self.taken: list[Entry] = []
-        """The entries that set a field, in the order of their layers."""
-        self.ignored: list[Entry] = []
-        """The empty entries that ``env_ignore_empty`` drops."""
-        self.places = SetPlaces()
-        """What the taken entries set."""
+        self.taken: list[Entry] = []  # The entries that set a field, in the order of their layers.
+        self.ignored: list[Entry] = []  # The empty entries that ``env_ignore_empty`` drops.
+        self.places = SetPlaces()  # What the taken entries set.
         self._model = model
         self._assumes_other_keys = assumes_other_keys
+        # For each layer and key, the outermost fields that have accepted it.
         self._fields_by_key: defaultdict[tuple[int, str], set[str]] = defaultdict(set)
-        """For each layer and key, the outermost fields that have accepted it."""
         self._default_models: dict[NestedField, DefaultModel] = {}
         foreign = _foreign_entries(model, entries)
         own = [entry for entry in entries if entry not in foreign]
@@ -84,7 +77,6 @@ class Selection:
 
     @property
     def accepted(self) -> list[Entry]:
-        """The entries that are not unknown."""
         return self.taken + self.ignored
 
     def _fields_of(self, entry: Entry) -> set[str]:
@@ -182,11 +174,9 @@ def _is_ignored_as_empty(entry: Entry, destination: Destination) -> bool:
 
 
 def _foreign_entries(model: DeclaredType, entries: Sequence[Entry]) -> set[Entry]:
-    """Return the names in capitals that lack the model's ``env_prefix``, although others have it.
-
-    One ``.env`` file often serves several programs: ``PORT`` beside ``DB_HOST`` is not the port of
-    the class with ``env_prefix="DB_"``.
-    """
+    # Return the names in capitals that lack the model's ``env_prefix``, although others have it.
+    # One ``.env`` file often serves several programs: ``PORT`` beside ``DB_HOST`` is not the port
+    # of the class with ``env_prefix="DB_"``.
     if model.options is None or not model.options.prefix:
         return set()
     layers_with_prefix = set()

@@ -13,8 +13,7 @@ from minicloud.client.settings.binding.fields import ModelField, SettingsOptions
 from minicloud.client.settings.binding.matching import Entry, is_taken, match_fields, match_item
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
 
-Path = tuple[str, ...]
-"""The names of the fields and dict items that lead to a value, such as ``("db", "port")``."""
+Path = tuple[str, ...]  # The names of the fields and dict items that lead to a value, such as ``("db", "port")``.
 
 
 def as_variable(name: str) -> str:
@@ -28,14 +27,11 @@ class NestedField:
 
     field: ModelField
     declared_type: DeclaredType
-    model: DeclaredType
-    """The model that has this field."""
-    outer: NestedField | None
-    """The field that holds ``model``."""
+    model: DeclaredType  # The model that has this field.
+    outer: NestedField | None  # The field that holds ``model``.
 
     @property
     def path(self) -> Path:
-        """The names of the enclosing fields, and of this one."""
         return (*(self.outer.path if self.outer else ()), self.field.name)
 
     @property
@@ -45,7 +41,6 @@ class NestedField:
 
     @property
     def is_in_base_settings(self) -> bool:
-        """Whether any model around this field is a BaseSettings."""
         return any(each.model.options for each in (*self.enclosing, self))
 
     @property
@@ -76,10 +71,8 @@ class Destination:
 
     path: Path
     declared_type: DeclaredType
-    entry: Entry
-    """The entry as it arrives there."""
-    options: SettingsOptions | None
-    """Those of the outermost BaseSettings on the way."""
+    entry: Entry  # The entry as it arrives there.
+    options: SettingsOptions | None  # Those of the outermost BaseSettings on the way.
 
 
 def destinations_of(

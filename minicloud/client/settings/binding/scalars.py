@@ -28,8 +28,8 @@ from minicloud.common.durations import parse_typed_seconds
 _TRUE_WORDS = ("true", "yes", "on", "1")
 _FALSE_WORDS = ("false", "no", "off", "0")
 
+# What a file adds around a number or a word: a line end, or a byte order mark.
 _PADDING = " \t\r\n\N{ZERO WIDTH NO-BREAK SPACE}"
-"""What a file adds around a number or a word: a line end, or a byte order mark."""
 
 
 class JsonNumber(str):
@@ -80,7 +80,7 @@ def is_utf8(text: str) -> bool:
 
 
 def read_scalar(declared_type: DeclaredType, text: str) -> Any:
-    """Return the value that a text stands for. Raises whatever the type's constructor raises."""
+    """Raises whatever the type's constructor raises."""
     kind = declared_type.kind
     if get_origin(kind) is Literal:
         return _read_choice(get_args(kind), text)

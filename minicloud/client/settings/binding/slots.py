@@ -14,20 +14,19 @@ from minicloud.client.settings.binding.instances import Damage
 from minicloud.client.settings.binding.matching import Entry
 from minicloud.client.settings.binding.model_types import DeclaredType, Form
 
-SlotPath = tuple[object, ...]
-"""Tells a slot from all others, in every conversion for the same model."""
+SlotPath = tuple[object, ...]  # Tells a slot from all others, in every conversion for the same model.
 
 
 @define(kw_only=True, eq=False)
 class Attempt:
     """What all slots share in one attempt to build the model."""
 
+    # The fields whose validators could not use an unconverted value in an earlier attempt.
     converted: Set[SlotPath] = frozenset()
-    """The fields whose validators could not use an unconverted value in an earlier attempt."""
+    # The fields whose validators have got an unconverted value in this attempt, in their order.
     unconverted: dict[SlotPath, None] = field(factory=dict, init=False)
-    """The fields whose validators have got an unconverted value in this attempt, in their order."""
+    # Whether to keep a random default even if that subjects it to checks that it usually skips.
     keeps_checked_defaults: bool = True
-    """Whether to keep a random default even if that subjects it to checks that it usually skips."""
     has_kept_checked_default: bool = field(default=False, init=False)
 
 
@@ -36,46 +35,33 @@ class Slot:
     """A model, one of its fields, or an item of a list or a dict."""
 
     declared_type: DeclaredType
-    entries: list[Entry]
-    """The entries that set the value or its parts, in the order of their layers."""
-    usual_key: str
-    """The key that a message names if there is no entry."""
+    entries: list[Entry]  # The entries that set the value or its parts, in the order of their layers.
+    usual_key: str  # The key that a message names if there is no entry.
     attempt: Attempt
-    generated: Generated | None = None
-    """None inside a list, whose items have no identity."""
+    generated: Generated | None = None  # None inside a list, whose items have no identity.
     path: SlotPath = ()
+    # The path of the innermost field. The items of a field are converted all together, or not.
     field_path: SlotPath = ()
-    """The path of the innermost field. The items of a field are converted all together, or not."""
-    is_for_validator: bool = False
-    """Whether a field's "before" validator will see the value."""
+    is_for_validator: bool = False  # Whether a field's "before" validator will see the value.
     must_convert: bool = False
-    has_own_check: bool = False
-    """That of the declared type, or of the union whose member this slot tries."""
-    is_in_base_settings: bool = False
-    """Whether any model around this slot is a BaseSettings."""
-    default: Any = None
-    """The default value. If it is a model, it provides the fields that no entry sets."""
+    has_own_check: bool = False  # That of the declared type, or of the union whose member this slot tries.
+    is_in_base_settings: bool = False  # Whether any model around this slot is a BaseSettings.
+    default: Any = None  # The default value. If it is a model, it provides the fields that no entry sets.
+    # What the sources of an enclosing BaseSettings have for this value. They override ``default``.
     environment: Sequence[Any] = ()
-    """What the sources of an enclosing BaseSettings have for this value.
-
-    They override ``default``.
-    """
-    label: str = ""
-    """The field, such as ``Db.port``."""
+    label: str = ""  # The field, such as ``Db.port``.
     value: Any = field(default=None, init=False)
-    source: object = field(default=None, init=False)
-    """What ``value`` was made from, apart from the inner slots."""
+    source: object = field(default=None, init=False)  # What ``value`` was made from, apart from the inner slots.
+    # The slots of the fields or items, under their names or positions.
     inner: dict[object, Slot] = field(factory=dict, init=False)
-    """The slots of the fields or items, under their names or positions."""
     faults: list[Fault] = field(factory=list, init=False)
+    # Why we cannot read the value. This counts only if no validator can read it, either.
     suspended_fault: Fault | None = field(default=None, init=False)
-    """Why we cannot read the value. This counts only if no validator can read it, either."""
-    left_over: list[Entry] = field(factory=list, init=False)
-    """The entries that have turned out to set nothing."""
+    left_over: list[Entry] = field(factory=list, init=False)  # The entries that have turned out to set nothing.
+    # The random defaults that ``run_check`` has yet to add to the arguments for pydantic.
     kept_defaults: list[tuple[ModelField, Any]] = field(factory=list, init=False)
-    """The random defaults that ``run_check`` has yet to add to the arguments for pydantic."""
+    # What ``run_check`` must undo, because pydantic gets a dict in place of a kept model.
     damages: list[Damage] = field(factory=list, init=False)
-    """What ``run_check`` must undo, because pydantic gets a dict in place of a kept model."""
 
     @property
     def may_stay_unconverted(self) -> bool:
@@ -84,11 +70,9 @@ class Slot:
 
     @property
     def is_read_from_variables(self) -> bool:
-        """Whether this is a BaseSettings, or a part of one."""
         return self.is_in_base_settings or self.declared_type.options is not None
 
     def for_field(self, each: ModelField, declared_type: DeclaredType, entries: list[Entry]) -> Slot:
-        """Return a new slot for a field of this model."""
         path = (*self.path, self.declared_type.kind, each.name)
         is_checked_later = self.declared_type.is_left_to_pydantic  # Any other constructor takes values on trust.
         return Slot(
@@ -106,7 +90,6 @@ class Slot:
         )
 
     def for_item(self, name: object, declared_type: DeclaredType, entries: list[Entry], usual_key: str) -> Slot:
-        """Return a new slot for an item of this list or dict."""
         path = (*self.path, name)
         return evolve(
             self,
@@ -124,7 +107,6 @@ class Slot:
         return evolve(self, declared_type=member, is_for_validator=False, must_convert=True)
 
     def of_field(self, each: ModelField) -> Slot:
-        """Return the slot that a field of this model has got."""
         return self.inner[each.name]
 
     def at(self, step: object) -> Slot | None:
@@ -140,7 +122,6 @@ class Slot:
         return f"{self.usual_key.removesuffix('/')}/{name}" if self.usual_key else name
 
     def all_slots(self) -> Iterator[Slot]:
-        """Yield this slot, and all slots in it."""
         yield self
         for slot in self.inner.values():
             yield from slot.all_slots()
@@ -155,11 +136,9 @@ class Slot:
             yield from slot.paths_of_keys((*names, name))
 
     def all_faults(self) -> list[Fault]:
-        """Return the faults of this slot, and of all slots in it."""
         return [fault for slot in self.all_slots() for fault in slot.faults]
 
     def all_left_over(self) -> list[Entry]:
-        """Return the left-over entries of this slot, and of all slots in it."""
         return [entry for slot in self.all_slots() for entry in slot.left_over]
 
     def fingerprint(self) -> object:
@@ -172,5 +151,4 @@ class Slot:
         self.faults.append(Fault(keys, text, code, is_ambiguous=not culprits, is_type_error=is_type_error))
 
     def refuse_as_missing(self) -> None:
-        """Record that a required field has no entry."""
         self.refuse(f"expected {self.declared_type.description} for {self.label}, which has no default", "missing")

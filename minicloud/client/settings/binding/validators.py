@@ -15,8 +15,8 @@ from minicloud.client.settings.binding.model_types import Form
 from minicloud.client.settings.binding.scalars import is_text_type, is_utf8, untyped
 from minicloud.client.settings.binding.slots import Slot, SlotPath
 
+# Makes one attempt to build the model. It takes the paths of the fields that must be converted.
 Fill = Callable[[Set[SlotPath]], Slot]
-"""Makes one attempt to build the model. It takes the paths of the fields that must be converted."""
 
 
 def stays_unconverted(slot: Slot) -> bool:
@@ -80,10 +80,8 @@ def _convert_named_fields(fill: Fill, converted: Set[SlotPath]) -> Slot:
 
 
 def _unreadable_fields(root: Slot) -> set[SlotPath]:
-    """Return the fields and models that have failed only because of the type of a value.
-
-    Any other fault is final. If an octal validator refuses ``999``, it must not pass as a decimal.
-    """
+    # Return the fields and models that have failed only because of the type of a value. Any other
+    # fault is final. If an octal validator refuses ``999``, it must not pass as a decimal.
     faults = [(slot.field_path, fault) for slot in root.all_slots() for fault in slot.faults]
     refused = {path for path, fault in faults if not fault.is_type_error}
     return {path for path, _fault in faults} - refused
