@@ -18,25 +18,17 @@ SERVERS_FILE = "servers"
 TOKEN_FILE = "token"
 CA_FILE = "ca.pem"
 
-MAX_FILE_BYTES = 1024 * 1024
-"""The maximum size of each file. It is four times the size of a typical system CA bundle."""
+MAX_FILE_BYTES = 1024 * 1024  # four times the size of a typical system CA bundle
 
 
 @frozen
 class ClientFolder:
     """What a client needs to reach a cluster."""
 
-    path: str
-    """The absolute path of the folder."""
-    servers: str
-    """The servers' URLs, separated by commas."""
-    token: str = field(repr=False)
-    """The token. Empty if the folder has no file ``token``."""
-    ca_file: str | None
-    """The path of ``ca.pem``.
-
-    None if the folder has no such file; the system's CAs are then trusted.
-    """
+    path: str  # absolute
+    servers: str  # URLs, separated by commas
+    token: str = field(repr=False)  # empty if the folder has no file ``token``
+    ca_file: str | None  # None if the folder has no ``ca.pem``; the system's CAs are then trusted
 
 
 NO_FOLDER = ClientFolder("", "", "", None)
@@ -46,24 +38,17 @@ NO_FOLDER = ClientFolder("", "", "", None)
 class CredentialFile:
     """A file that holds a token or a CA. A client may reread it to pick up a new value."""
 
+    # The path is absolute. Symbolic links are not resolved, because a mounted secret is updated by
+    # changing a link.
     path: str
-    """The absolute path.
-
-    Symbolic links are not resolved, because a mounted secret is updated by changing a link.
-    """
+    # The servers that the client folder listed when it was first read. Empty if this file is not in
+    # a client folder.
     folder_servers: str = ""
-    """The servers that the client folder listed when it was first read.
-
-    Empty if this file is not in a client folder.
-    """
 
 
 def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) -> ClientFolder:
-    """Read a client folder.
-
-    Raises ValueError if a file is invalid. The message names the file but never shows the token. If
-    ``needs_valid_token`` is False, an invalid token file is treated as if it were missing.
-    """
+    # Raises ValueError if a file is invalid. The message names the file but never shows the token.
+    # If ``needs_valid_token`` is False, an invalid token file is treated as if it were missing.
     path = Path(os.path.expanduser(folder)).absolute()
     token_file = path / TOKEN_FILE
     ca_file = path / CA_FILE
@@ -78,7 +63,7 @@ def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) ->
 
 
 def read_content(path: Path) -> bytes:
-    """Return the content of a file in the client folder. Raises OSError and BadInput."""
+    """Raises OSError and BadInput."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:

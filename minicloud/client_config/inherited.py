@@ -18,11 +18,9 @@ from minicloud.client_config.client_folder import CredentialFile
 
 INHERITED_VARIABLE = "CLOUDCTL_PASSED"
 
-FENCE_VARIABLE = "CLOUDCTL_FENCE"
-"""The variable in which ``cloudctl lock`` gives its job the default fence for writes."""
+FENCE_VARIABLE = "CLOUDCTL_FENCE"  # The variable in which ``cloudctl lock`` gives its job the default fence for writes.
 
-_CHECKSUM_DIGITS = 8
-"""The length of a checksum: enough to notice a change, but too short to reveal a token."""
+_CHECKSUM_DIGITS = 8  # enough to notice a change, but too short to reveal a token
 
 
 @define
@@ -43,11 +41,9 @@ class InheritedConnection:
         return cls(fields)
 
     def as_variable(self) -> dict[str, str]:
-        """Return the variable to add to the program's environment."""
         return {INHERITED_VARIABLE: json.dumps(self._fields)}
 
     def add_variable(self, name: str, value: str) -> None:
-        """Record that cloudctl has set a variable."""
         self._fields[name] = checksum(value)
 
     def has_variable(self, name: str, value: str) -> bool:
@@ -68,11 +64,9 @@ class InheritedConnection:
         self._fields["https_token"] = checksum(token)
 
     def has_https_token(self, token: str) -> bool:
-        """Return whether this token must not be sent over plain HTTP."""
         return self._fields.get("https_token") == checksum(token)
 
     def add_token_file(self, token: str, file: CredentialFile) -> None:
-        """Record the file from which the token came."""
         self._fields["token_file"] = {**asdict(file), "checksum": checksum(token)}
 
     def token_file(self, token: str) -> CredentialFile | None:
@@ -87,7 +81,6 @@ class InheritedConnection:
         self._fields["ca_file"] = path
 
     def ca_file(self) -> str | None:
-        """Return the file with the CA of cloudctl's servers, or None."""
         return str(self._fields.get("ca_file", "")) or None
 
     def add_withheld_token(self) -> None:
@@ -95,7 +88,6 @@ class InheritedConnection:
         self._fields["withheld_token"] = True
 
     def has_withheld_token(self) -> bool:
-        """Return whether cloudctl has kept a token from the program."""
         return "withheld_token" in self._fields
 
     def add_folder_servers(self, servers: str) -> None:
@@ -103,20 +95,16 @@ class InheritedConnection:
         self._fields["folder_servers"] = checksum(servers)
 
     def has_folder_servers(self, servers: str) -> bool:
-        """Return whether cloudctl has read these servers from its client folder."""
         return self._fields.get("folder_servers") == checksum(servers)
 
     def add_known_credentials(self, checksums: frozenset[str]) -> None:
-        """Record which tokens and CAs are known to belong to the cluster."""
         self._fields["known_credentials"] = " ".join(sorted(checksums))
 
     def known_credentials(self) -> frozenset[str]:
-        """Return the checksums of the tokens and CAs that are known to belong to the cluster."""
         return frozenset(str(self._fields.get("known_credentials", "")).split())
 
 
 def checksum(value: str | bytes) -> str:
-    """Return a short text by which a value can be recognized."""
     return sha256(os.fsencode(value)).hexdigest()[:_CHECKSUM_DIGITS]
 
 

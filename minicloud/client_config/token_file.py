@@ -6,11 +6,7 @@ from minicloud.common.limits import MAX_SECRETS, is_token
 from minicloud.parsing.secret_lines import first_of, secrets_in
 from minicloud.parsing.text import BadInput, to_utf8
 
-_MAX_FILE_BYTES = 1024 * 1024
-"""The maximum number of bytes to read.
-
-The limit is generous, because the file may be a ``.env`` file that also sets other variables.
-"""
+_MAX_FILE_BYTES = 1024 * 1024  # The limit is generous, because a ``.env`` file may also set other variables.
 
 
 def read_token_file(path: str) -> str:
@@ -29,10 +25,8 @@ def read_token_file(path: str) -> str:
 
 
 def _token_in(text: str) -> str:
-    """Return the first token in a file's text, or an empty string if the text is not valid.
-
-    The file may hold several tokens, as a node's ``auth_token_file`` does. Raises BadInput.
-    """
+    # Return the first token, or "" if the text is not valid. The file may hold several tokens, as a
+    # node's ``auth_token_file`` does. Raises BadInput.
     tokens = [first_of(each) for each in secrets_in(text, "auth_token")]
     if not tokens and text.lstrip().startswith("#"):
         # The file seems to hold only a comment. But a token may begin with #, so treat it as a
