@@ -50,29 +50,18 @@ _log = Logger(namespace="minicloud.identity.presence")  # Users' log filters kno
 class Exclusion(Struct):
     """The content of ``excluded.record``: why this data folder must stay out of the cluster."""
 
-    problem: str
-    """The message for the operator."""
+    problem: str  # The message for the operator.
     cluster_id: str
+    # The folder's term and last log index when it was excluded. If the folder now has a later term
+    # or index, the node has since run minicloud 0.2, which ignores this record, and has caught up
+    # with the cluster. The exclusion then no longer applies.
     position: tuple[int, int]
-    """The folder's term and last log index when it was excluded.
-
-    If the folder now has a later term or index, the node has since run minicloud 0.2, which ignores
-    this record, and has caught up with the cluster. The exclusion then no longer applies.
-    """
+    # On disk, the field keeps the name that earlier releases used.
     is_duplicate: bool = field(default=False, name="is_twin")
-    """Whether the process is a duplicate.
-
-    On disk, the field keeps the name that earlier releases used.
-    """
 
 
 class NodeCloneDetector:
-    """Detects copied data folders and duplicate processes during handshakes.
-
-    It implements CloneDetector.
-
-    ``process_id`` must be different at each start of a node.
-    """
+    """Implements CloneDetector. ``process_id`` must be different at each start of a node."""
 
     def __init__(
         self,
@@ -104,10 +93,8 @@ class NodeCloneDetector:
             self._node.suspend(NodeCondition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
-        """Ask the leader to list this node with this Raft address and HTTP address.
-
-        Call this before the node starts.
-        """
+        # Ask the leader to list this node with these addresses (Raft and HTTP). Call this before
+        # the node starts.
         self._addresses = addresses
         self._node.announce(addresses)
 
@@ -118,11 +105,8 @@ class NodeCloneDetector:
 
     @property
     def may_be_member(self) -> bool:
-        """Whether the last committed configuration, or a later one, lists this node.
-
-        The configuration must list this node either with its current instance id, or with no
-        instance id.
-        """
+        # Whether the last committed configuration, or a later one, lists this node with its current
+        # instance id, or with no instance id.
         raft = self._node.raft
         return any(
             configuration.names_instance(raft.node_id, raft.instance_id)
@@ -152,18 +136,14 @@ class NodeCloneDetector:
         return self._node.raft.current_term, self._node.raft.log.last_index
 
     def introduce(self, node_id: str, instance_id: str) -> Introduction:
-        """See CloneDetector."""
         is_known = bool(instance_id) and self._node.instance_of(node_id) == instance_id
         acknowledged = self._node.raft.acknowledged_by(node_id) if is_known else Acknowledged()
         return Introduction(self._process_id, self._addresses, acknowledged)
 
     def check(self, remote: RemotePeer) -> str:
-        """See CloneDetector.
-
-        The peer reports the last entry that this node has acknowledged to it. We stored that entry
-        before we acknowledged it, so an intact data folder always contains it. If the entry is
-        missing, the folder is an old copy.
-        """
+        # The peer reports the last entry that this node has acknowledged to it. We stored that
+        # entry before we acknowledged it, so an intact data folder always contains it. If the entry
+        # is missing, the folder is an old copy.
         acknowledged = (
             Acknowledged() if remote.introduction is None else Acknowledged(*remote.introduction.acknowledged)
         )
@@ -187,20 +167,16 @@ class NodeCloneDetector:
         return self._node.unusable_folder_reason.removesuffix(self._advice).removesuffix(DUPLICATE_ADVICE)
 
     def refused_as_copy(self, node_id: str) -> None:
-        """See CloneDetector."""
         self.exclude(
             f"This data folder is a copy: {node_id} has a link with another process that uses the same one.",
             is_duplicate=True,
         )
 
     def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
-        """See CloneDetector.
-
-        The peer says that the cluster lists our node id with a different data folder. A node that
-        has just replaced its folder gets the same rejection from peers that have not yet learned of
-        the replacement. So we believe the rejection only if our configuration lists this folder,
-        and the peer's configuration is newer than ours.
-        """
+        # The peer says that the cluster lists our node id with a different data folder. A node that
+        # has just replaced its folder gets the same rejection from peers that have not yet learned
+        # of the replacement. So we believe the rejection only if our configuration lists this
+        # folder, and the peer's configuration is newer than ours.
         node = self._node
         raft = node.raft
         is_listed = raft.log.configuration.names_instance(raft.node_id, raft.instance_id)
@@ -217,10 +193,8 @@ class NodeCloneDetector:
             _log.warn("{problem}", problem=problem)
 
     def exclude(self, reason: str, is_duplicate: bool = False) -> None:
-        """Keep this data folder out of the cluster, and record that on disk.
-
-        If the folder was excluded as a copy, a later call can still mark it as a duplicate.
-        """
+        # Keep this data folder out of the cluster, and record that on disk. If the folder was
+        # excluded as a copy, a later call can still mark it as a duplicate.
         node = self._node
         is_already_excluded = self.is_duplicate if is_duplicate else bool(node.unusable_folder_reason)
         if is_already_excluded or not node.is_running:

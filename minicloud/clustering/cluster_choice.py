@@ -63,102 +63,70 @@ from minicloud.storage.identity import is_recovered_from
 
 
 class Action(enum.Enum):
-    """The next step of a node."""
-
+    # Start with the data folder as it is. If it is empty, join the first cluster that accepts this
+    # node.
     TAKE_PART = "take part"
-    """Start with the data folder as it is.
-
-    If it is empty, join the first cluster that accepts this node.
-    """
-    CREATE = "create"
-    """Create a new cluster with this node as its only member."""
-    WAIT = "wait"
-    """Ask the members again."""
-    YIELD = "yield"
-    """Let another node create the cluster, and ask the members again."""
+    CREATE = "create"  # Create a new cluster with this node as its only member.
+    WAIT = "wait"  # Ask the members again.
+    YIELD = "yield"  # Let another node create the cluster, and ask the members again.
+    # Ask the members again, until the expected nodes have created the cluster. That happens when
+    # ``bootstrap_expect`` empty nodes have found each other, and one of them creates it. Meanwhile,
+    # an existing cluster may add this node.
     EXPECT = "expect"
-    """Ask the members again, until the expected nodes have created the cluster.
-
-    That happens when ``bootstrap_expect`` empty nodes have found each other, and one of them
-    creates it. Meanwhile, an existing cluster may add this node.
-    """
-    LEAVE = "leave"
-    """Leave our cluster, which has never stored a key, and join the foreign cluster."""
-    SUSPEND = "suspend"
-    """Keep the data, but reject all writes and linearizable reads."""
-    REJECT = "reject"
-    """Do not start with this data folder."""
+    LEAVE = "leave"  # Leave our cluster, which has never stored a key, and join the foreign cluster.
+    SUSPEND = "suspend"  # Keep the data, but reject all writes and linearizable reads.
+    REJECT = "reject"  # Do not start with this data folder.
 
 
 @frozen
 class Decision:
-    """The next step, and its reason for the operator."""
-
     action: Action
     reason: str = ""
+    # For LEAVE and SUSPEND, this is the report of a node in the cluster that we give way to.
     foreign_cluster: MemberReport | None = None
-    """For LEAVE and SUSPEND, this is the report of a node in the cluster that we give way to."""
 
 
 @frozen
 class OwnState:
-    """The relevant settings of this node, and the state of its data folder."""
-
     node_id: str
     bootstrap: bool = False
-    can_join: bool = False
-    """Whether join_url is set."""
+    can_join: bool = False  # Whether join_url is set.
     data_dir: str = ""
-    cluster_id: str = ""
-    """The id of this node's cluster. It is empty if the data folder is empty."""
+    cluster_id: str = ""  # empty if the data folder is empty
+    # Node ids in the newest configuration in our log. Our own id is left out if that configuration
+    # lists us with an old instance id, which can happen after this node has lost its disk and
+    # rejoined.
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log.
-
-    Our own id is left out if that configuration lists us with an old instance id, which can happen
-    after this node has lost its disk and rejoined.
-    """
-    has_stored: bool = False
-    """Whether a key may ever have been written."""
+    has_stored: bool = False  # Whether a key may ever have been written.
     bootstrap_expect: int = 0
-    suspended_for: frozenset[str] = frozenset()
-    """Ids of the foreign clusters that our cluster has given way to."""
-    dismissed: frozenset[str] = frozenset()
-    """Ids of the foreign clusters that an operator has told us to ignore."""
+    suspended_for: frozenset[str] = frozenset()  # Ids of the foreign clusters that our cluster has given way to.
+    dismissed: frozenset[str] = frozenset()  # Ids of the foreign clusters that an operator has told us to ignore.
+    # Whether this node founded its cluster, and has not yet seen every node of join_url join.
     is_searching: bool = False
-    """Whether this node founded its cluster, and has not yet seen every node of join_url join."""
+    # Ids of the foreign clusters that have had enough time to find ours and to give way.
     overdue: frozenset[str] = frozenset()
-    """Ids of the foreign clusters that have had enough time to find ours and to give way."""
 
 
 @frozen
 class MemberReport:
     """What another node has said about itself and its cluster, or why it has not responded."""
 
-    server: str
-    """The member's base URL; empty if the member dialled us and did not give its HTTP address."""
-    error: str = ""
-    """Why the response is missing or invalid; empty if it is valid."""
-    is_absent: bool = False
-    """Whether no server runs at the URL: the connection was refused, or the host is unknown."""
+    server: str  # The member's base URL; empty if the member dialled us and did not give its HTTP address.
+    error: str = ""  # Why the response is missing or invalid; empty if it is valid.
+    is_absent: bool = False  # Whether no server runs at the URL: the connection was refused, or the host is unknown.
     node_id: str = ""
-    cluster_id: str = ""
-    """The id of the responding node's cluster. It is empty if that node is not in a cluster."""
-    lists_us: bool = False
-    """Whether the responding node's cluster has our node as a member."""
-    is_founding: bool = False
-    """Whether the responding node has announced that it is about to create a cluster."""
+    cluster_id: str = ""  # empty if the responding node is not in a cluster
+    lists_us: bool = False  # Whether the responding node's cluster has our node as a member.
+    is_founding: bool = False  # Whether the responding node has announced that it is about to create a cluster.
+    # The responding node's setting, while that node is still choosing a cluster; otherwise 0.
     bootstrap_expect: int = 0
-    """The responding node's setting, while that node is still choosing a cluster; otherwise 0."""
-    members: frozenset[str] = frozenset()
-    """The node ids in the responding node's configuration."""
-    first_member: str = ""
-    """The smallest node id in the responding node's cluster."""
+    members: frozenset[str] = frozenset()  # The node ids in the responding node's configuration.
+    first_member: str = ""  # The smallest node id in the responding node's cluster.
     has_quorum: bool = False
+    # Whether the node may ever have stored a key; None if its version does not report this.
     has_stored: bool | None = None
-    """Whether the node may ever have stored a key; None if its version does not report this."""
     is_suspended: bool = False
-    is_in_join_url: bool = True
-    """Whether we got this report by asking a URL of our join_url."""
+    is_in_join_url: bool = True  # Whether we got this report by asking a URL of our join_url.
 
     @property
     def is_inconclusive(self) -> bool:
@@ -167,17 +135,13 @@ class MemberReport:
 
     @property
     def is_unused(self) -> bool:
-        """Whether the node has told us that it has never stored a key."""
         return self.has_stored is False
 
 
 def decide(own: OwnState, reports: Sequence[MemberReport], *, has_announced: bool = True) -> Decision:
-    """Decide which cluster a starting node belongs to.
-
-    ``has_announced`` says whether this node set ``founding`` in its status before it collected
-    ``reports``. A node must set that flag and then ask the members before it creates a cluster. So
-    if two nodes try at the same time, at least one of them sees the other's flag.
-    """
+    # ``has_announced`` says whether this node set ``founding`` in its status before it collected
+    # ``reports``. A node must set that flag and then ask the members before it creates a cluster.
+    # So if two nodes try at the same time, at least one of them sees the other's flag.
     reports = _relevant(own, reports)
     if not own.cluster_id:
         return _decide_empty(own, reports, has_announced)
@@ -198,7 +162,6 @@ def _relevant(own: OwnState, reports: Sequence[MemberReport]) -> list[MemberRepo
 
 
 def _of_other_clusters(own: OwnState, reports: Sequence[MemberReport]) -> list[MemberReport]:
-    """Return the relevant reports that come from nodes of other clusters."""
     return [each for each in _relevant(own, reports) if each.cluster_id not in ("", own.cluster_id)]
 
 
@@ -266,10 +229,8 @@ def _can_merge(own: OwnState, other: MemberReport) -> bool:
 
 
 def decide_member(own: OwnState, reports: Sequence[MemberReport]) -> Decision:
-    """Decide whether the cluster of this node gives way to a foreign cluster.
-
-    The result TAKE_PART changes nothing. In particular, it does not end a suspension.
-    """
+    # Decide whether this node's cluster gives way to a foreign cluster. The result TAKE_PART
+    # changes nothing. In particular, it does not end a suspension.
     others = _of_other_clusters(own, reports)
     for each in others:
         if is_recovered_from(each.cluster_id, own.cluster_id):
@@ -282,7 +243,6 @@ def decide_member(own: OwnState, reports: Sequence[MemberReport]) -> Decision:
 
 
 def _leave_or_suspend(own: OwnState, winner: MemberReport, reports: Sequence[MemberReport]) -> Decision:
-    """Decide how this node gives way to the cluster of ``winner``."""
     finding = _finding(own, winner)
     knows_where_to_join = own.can_join or bool(winner.server)
     if knows_where_to_join and _may_leave(own, reports):
@@ -358,7 +318,6 @@ def is_search_over(own: OwnState, reports: Sequence[MemberReport]) -> bool:
 
 
 def foreign_clusters_in(own: OwnState, reports: Sequence[MemberReport]) -> dict[str, MemberReport]:
-    """Return the report of one node of each foreign cluster, by cluster id."""
     return {
         each.cluster_id: each
         for each in _of_other_clusters(own, reports)
@@ -370,10 +329,7 @@ def foreign_clusters_in(own: OwnState, reports: Sequence[MemberReport]) -> dict[
 
 
 def suspension_message(own: OwnState, findings: Mapping[str, str]) -> str:
-    """Return the message that says why the cluster is suspended, and what the operator can do.
-
-    ``findings`` maps the id of each foreign cluster to the reason of its SUSPEND decision.
-    """
+    """``findings`` maps the id of each foreign cluster to the reason of its SUSPEND decision."""
     foreign_id, finding = min(findings.items())
     dismiss = f"move their data folders away, and run: cloudctl dismiss {foreign_id}"
     if is_recovered_from(foreign_id, own.cluster_id):
@@ -425,7 +381,6 @@ def _no_response_message(silent: MemberReport) -> str:
 
 
 def _finding(own: OwnState, other: MemberReport) -> str:
-    """Return the clause that names a foreign cluster, and says how it relates to ours."""
     if is_recovered_from(other.cluster_id, own.cluster_id):
         relation = "was recovered from it"
     else:
@@ -438,11 +393,8 @@ def _two_clusters(own: OwnState, finding: str) -> str:
 
 
 def _name(other: MemberReport) -> str:
-    """Name a node for a message in the status.
-
-    Everybody may read the status, so the path of the URL is left out: it may contain a secret that
-    a proxy expects.
-    """
+    # Everybody may read the status, so the path of the URL is left out: it may contain a secret
+    # that a proxy expects.
     return f"node {other.node_id}" + (f" ({origin_of(other.server)})" if other.server else "")
 
 

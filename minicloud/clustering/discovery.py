@@ -7,25 +7,18 @@ from collections.abc import Callable
 from minicloud.clustering.cluster_choice import Action, Decision, MemberReport, OwnState, decide
 from minicloud.clustering.joining import MAX_SETTLING_DELAY_S, JoinContext
 
+# Maximum age of the members' responses when we create a cluster. If they are older, we ask again:
+# our process may have been paused, and another node may have created a cluster in the meantime.
 FRESH_S = 0.1
-"""Maximum age of the members' responses when we create a cluster.
 
-If they are older, we ask again: our process may have been paused, and another node may have created
-a cluster in the meantime.
-"""
-
+# How many times we ask again because of FRESH_S. After that, we assume a slow network or DNS, and
+# create the cluster anyway.
 MAX_STALE_ROUNDS = 3
-"""How many times we ask again because of FRESH_S.
 
-After that, we assume a slow network or DNS, and create the cluster anyway.
-"""
-
+# Longest pause between two requests for the members' status, with ``bootstrap_expect``. It is
+# short, because asking is the only way for a node to notice that the last expected node has
+# started.
 MAX_EXPECTING_DELAY_S = 0.25
-"""Longest pause between two requests for the members' status, with ``bootstrap_expect``.
-
-It is short, because asking is the only way for a node to notice that the last expected node has
-started.
-"""
 
 
 class ClusterDiscovery:
@@ -41,10 +34,8 @@ class ClusterDiscovery:
         self._context = context
         self._own_state = own_state
         self._on_waiting = on_waiting
-        self.is_founding = False
-        """Whether this node announces that it is about to found a cluster. See ``decide``."""
-        self.bootstrap_expect = 0
-        """The ``bootstrap_expect`` that this node announces; 0 once it has chosen a cluster."""
+        self.is_founding = False  # Whether this node announces that it is about to found a cluster. See ``decide``.
+        self.bootstrap_expect = 0  # The ``bootstrap_expect`` that this node announces; 0 once it has chosen a cluster.
 
     async def choose(self, has_cluster: bool) -> tuple[Decision, list[MemberReport]]:
         """Return the first decision that is not to wait, and the responses that led to it."""

@@ -25,36 +25,26 @@ from minicloud.wire.handshake import MAX_FOREIGN_CLUSTERS, ClusterDecisions
 
 RECORD = "rivals"
 
+# Begins the made-up id of a *branch*: a foreign cluster that has our own cluster id (see
+# ``only_voter``).
 BRANCH_PREFIX = "branch-"
-"""Begins the made-up id of a *branch*: a foreign cluster that has our own cluster id.
-
-See :mod:`minicloud.clustering.only_voter`.
-"""
 
 
 class ForeignClustersRecord(Struct, frozen=True):
     """The content of ``rivals.record``."""
 
+    # The cluster that the next three fields are about. They do not apply if this node is now in a
+    # different cluster, for example after ``cloudctl recover``.
     cluster_id: str = ""
-    """The cluster that the next three fields are about.
-
-    They do not apply if this node is now in a different cluster, for example after
-    ``cloudctl recover``.
-    """
+    # The foreign clusters that this cluster has given way to. Maps each id to the reason.
     suspended_for: dict[str, str] = {}
-    """The foreign clusters that this cluster has given way to. Maps each id to the reason."""
-    dismissed: tuple[str, ...] = ()
-    """Ids of the foreign clusters that an operator has told this cluster to ignore."""
+    dismissed: tuple[str, ...] = ()  # Ids of the foreign clusters that an operator has told this cluster to ignore.
+    # Whether this node created the cluster, and has not yet seen every node of join_url join it.
+    # Until then, the node keeps asking those nodes, in case one is in a foreign cluster.
     is_searching: bool = False
-    """Whether this node created the cluster, and has not yet seen every node of join_url join it.
-
-    Until then, the node keeps asking those nodes, in case one is in a foreign cluster.
-    """
+    # Id of the cluster that this node left most recently. The node has forgotten the votes that it
+    # cast there, so it must not return.
     left: str = ""
-    """Id of the cluster that this node left most recently.
-
-    The node has forgotten the votes that it cast there, so it must not return.
-    """
 
 
 class ForeignClusters:
@@ -64,8 +54,7 @@ class ForeignClusters:
         self._storage = storage
         self._record = storage.read_record(RECORD, ForeignClustersRecord) or ForeignClustersRecord()
         self._saved = self._record
-        self._on_changed = on_changed
-        """Called after a suspension or a dismissal was added."""
+        self._on_changed = on_changed  # Called after a suspension or a dismissal was added.
 
     @property
     def known(self) -> ForeignClustersRecord:
@@ -121,11 +110,8 @@ class ForeignClusters:
             self._on_changed()
 
     def _merged(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> ForeignClustersRecord:
-        """Return the record with these decisions added.
-
-        A dismissal is final, so all members reach the same result, in whatever order they learn of
-        the decisions.
-        """
+        # A dismissal is final, so all members reach the same result, in whatever order they learn
+        # of the decisions.
         known = self.known
         dismissed = tuple(sorted({*known.dismissed, *dismissed}))
         findings = {**found, **known.suspended_for}
@@ -139,15 +125,11 @@ class ForeignClusters:
         )
 
     def begin_search(self, cluster_id: str) -> None:
-        """Record that this node is about to create a cluster, and must then look for foreign ones.
-
-        The search is needed because a node in join_url that is unreachable now may later turn out
-        to be in another cluster.
-        """
+        # A node that creates a cluster must then look for foreign ones, because a node in join_url
+        # that is unreachable now may later turn out to be in another cluster.
         self._save(ForeignClustersRecord(cluster_id, is_searching=True, left=self._record.left))
 
     def end_search(self) -> None:
-        """Record that all nodes in join_url are in this cluster."""
         self._record = replace(self.known, is_searching=False)
         self.save()
 
@@ -161,10 +143,7 @@ class ForeignClusters:
         self.save()
 
     def save(self) -> None:
-        """Write the record if it has changed.
-
-        If the disk is full, the decisions still apply in memory, and a later call writes them.
-        """
+        # If the disk is full, the decisions still apply in memory, and a later call writes them.
         with suppress(DiskUnavailable):
             self._save(self._record)
 

@@ -13,32 +13,22 @@ from attrs import frozen
 
 from minicloud.clustering.cluster_choice import MemberReport, OwnState, foreign_clusters_in, warning_message
 
+# How long a foreign cluster may take to find our cluster and give way. This is enough for several
+# attempts: a node that has just created a cluster asks the nodes in its join_url at least every
+# three seconds.
 PATIENCE_S = 10.0
-"""How long a foreign cluster may take to find our cluster and give way.
 
-This is enough for several attempts: a node that has just created a cluster asks the nodes in its
-join_url at least every three seconds.
-"""
-
+# How long we keep warning about a foreign cluster after we last met it. As long as a foreign
+# cluster runs, it connects to us every two seconds.
 FORGET_S = 10.0
-"""How long we keep warning about a foreign cluster after we last met it.
-
-As long as a foreign cluster runs, it connects to us every two seconds.
-"""
 
 
 @frozen
 class _Contact:
-    """Our contact with one foreign cluster."""
-
     report: MemberReport
+    # When we first met the cluster. While the cluster is suspended, each contact resets this time.
     first_s: float
-    """When we first met the cluster.
-
-    While the cluster is suspended, each contact resets this time.
-    """
-    last_s: float
-    """When we last met the cluster."""
+    last_s: float  # When we last met the cluster.
 
 
 class ForeignContacts:
@@ -47,8 +37,8 @@ class ForeignContacts:
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._contacts: dict[str, _Contact] = {}
+        # A warning for the operator about each foreign cluster that ours does not give way to.
         self.warnings: dict[str, str] = {}
-        """A warning for the operator about each foreign cluster that ours does not give way to."""
 
     @property
     def foreign_reports(self) -> list[MemberReport]:
@@ -63,7 +53,6 @@ class ForeignContacts:
         )
 
     def record_foreign(self, own: OwnState, reports: Sequence[MemberReport]) -> None:
-        """Record a contact with each foreign cluster in these reports."""
         now_s = self._now()
         if own.cluster_id:
             for cluster_id, report in foreign_clusters_in(own, reports).items():
@@ -71,11 +60,6 @@ class ForeignContacts:
         self.forget_stale_and_dismissed(own)
 
     def forget_stale_and_dismissed(self, own: OwnState) -> None:
-        """Forget the clusters that are stale or dismissed.
-
-        A cluster is stale if we have not met it for FORGET_S, and dismissed if an operator has told
-        us to ignore it.
-        """
         now_s = self._now()
         self._contacts = {
             cluster_id: contact
@@ -102,5 +86,4 @@ class ForeignContacts:
         return [self.warnings[cluster_id] for cluster_id in sorted(self.warnings.keys() - earlier.keys())]
 
     def clear(self) -> None:
-        """Forget all contacts."""
         self._contacts = {}

@@ -34,18 +34,15 @@ from minicloud.peer.dialling import RETRY_MAX_S
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import PeerIdentity
 
-PAUSE_S = 2.5 * RETRY_MAX_S
-"""How long one claim pauses this node. The peer dials twice more in this time."""
+PAUSE_S = 2.5 * RETRY_MAX_S  # How long one claim pauses this node. The peer dials twice more in this time.
 
 PROOF_S = 6.0
-PROOF_TIMEOUTS = 3
-"""A peer's claims must last for PROOF_S, and for this many election timeouts, to suspend us."""
+PROOF_TIMEOUTS = 3  # A peer's claims must last for PROOF_S, and for this many election timeouts, to suspend us.
 
-MAX_REMOVALS = 100
-"""How many of the latest removals we remember. That is more than the members of any drill."""
+MAX_REMOVALS = 100  # How many of the latest removals we remember. That is more than the members of any drill.
 
+# Both sides log this text, so it must be true for both.
 _REFUSAL = "the only voter of one side has a data folder that lacks the other side's changes of members"
-"""Both sides log this text, so it must be true for both."""
 
 
 class OnlyVoterCheck:
@@ -65,17 +62,15 @@ class OnlyVoterCheck:
     ) -> None:
         self._node = node
         self._foreign_clusters = foreign_clusters
+        # The removed members that our log has shown since this node started, the oldest first.
         self._removed: list[PeerIdentity] = []
-        """The removed members that our log has shown since this node started, the oldest first."""
         self._member_client = member_client
         self._reactor = reactor
         self._proof_s = max(PROOF_S, PROOF_TIMEOUTS * election_timeout_s)
         self._on_changed = on_changed
         self._pause_end: IDelayedCall | None = None
-        self._first_claim_s: dict[str, float] = {}
-        """When each peer made its first claim in this pause."""
-        self.pause_reason = ""
-        """Why the node pauses; empty if it does not."""
+        self._first_claim_s: dict[str, float] = {}  # When each peer made its first claim in this pause.
+        self.pause_reason = ""  # Why the node pauses; empty if it does not.
 
     @property
     def applies(self) -> bool:
@@ -89,7 +84,6 @@ class OnlyVoterCheck:
         return is_only_voter and raft.configuration.names_instance(raft.node_id, raft.instance_id)
 
     def stop(self) -> None:
-        """Cancel the timer that ends a pause."""
         if self._pause_end is not None and self._pause_end.active():
             self._pause_end.cancel()
 
@@ -173,10 +167,8 @@ class OnlyVoterCheck:
 
     @property
     def _branch_id(self) -> str:
-        """The name of the other branch for ``cloudctl dismiss``.
-
-        The name changes with our members, so that a dismissal does not cover all later copies.
-        """
+        # The name for ``cloudctl dismiss`` changes with our members, so that a dismissal does not
+        # cover all later copies.
         raft = self._node.raft
         digest = hashlib.sha256(f"{raft.instance_id} {raft.configuration_index}".encode())
         return BRANCH_PREFIX + digest.hexdigest()[:8]
@@ -217,7 +209,6 @@ class OnlyVoterCheck:
 
 
 def old_copy_message(branch_id: str, finding: str, data_dir: str) -> str:
-    """Return why an only voter is suspended, and what the operator can do."""
     return (
         f"There are two clusters: this data folder has this node as the only voter, but {finding}. "
         "Either the other nodes run on copies, as in a drill, or this folder is a copy from before they joined. "

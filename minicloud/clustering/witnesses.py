@@ -28,27 +28,21 @@ from minicloud.node.node import Node
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import PeerIdentity
 
+# How long a node must have had no leader before it believes a witness that has no quorum. Such a
+# witness may be left over from a drill. So after a power cut, the known members come first.
 GRACE_S = 60.0
-"""How long a node must have had no leader before it believes a witness that has no quorum.
 
-Such a witness may be left over from a drill. So after a power cut, the known members come first.
-"""
-
-REDIAL_S = 10.0
-"""Every peer that runs and can reach us dials within this time."""
+REDIAL_S = 10.0  # Every peer that runs and can reach us dials within this time.
 
 ASK_EVERY_S = 1.0
 
-MAX_STRANGERS = 16
-"""How many refused peers we track. That is more than the voters of any sensible cluster."""
+MAX_STRANGERS = 16  # How many refused peers we track. That is more than the voters of any sensible cluster.
 
 _log = Logger(namespace="minicloud.identity.witnesses")  # Users' log filters know this name.
 
 
 @frozen
 class _Refusals:
-    """When we first and last refused a peer."""
-
     first_s: float
     last_s: float
 
@@ -65,8 +59,8 @@ class Witnesses:
         self._reactor = context.reactor
         self._member_urls = member_urls
         self._strangers: dict[PeerIdentity, _Refusals] = {}
+        # The confirmed peers, each with the index of the witness's configuration.
         self._guests: dict[PeerIdentity, int] = {}
-        """The confirmed peers, each with the index of the witness's configuration."""
 
     def confirms(self, remote: RemotePeer) -> bool:
         """Return whether a witness listed the peer in a configuration after our committed one."""
@@ -148,11 +142,8 @@ class Witnesses:
         self._show(waiting, unconfirmed)
 
     def _is_grace_over(self, refusals: _Refusals) -> bool:
-        """Return whether the known members have had their chance.
-
-        If this node was frozen or cut off, GRACE_S may be over when it returns. The stranger must
-        not win merely because it is the first to dial, so it also waits for REDIAL_S.
-        """
+        # If this node was frozen or cut off, GRACE_S may be over when it returns. The stranger must
+        # not win merely because it is the first to dial, so it also waits for REDIAL_S.
         return self._reactor.seconds() >= max(self._node.contact_s + GRACE_S, refusals.first_s + REDIAL_S)
 
     def _accept(self, peer: PeerIdentity, witness: ReportedConfiguration) -> None:
