@@ -13,14 +13,10 @@ class NamePair(NamedTuple):
 
     @property
     def are_folders(self) -> bool:
-        """Whether the names are folders."""
         return self.first.endswith("/")
 
     def counterpart(self, key: str) -> str:
-        """Return a key's name on the other side.
-
-        For ``a/`` and ``b/``, that of ``b/port`` is ``a/port``.
-        """
+        # Return a key's name on the other side. For ``a/`` and ``b/``, ``b/port`` gives ``a/port``.
         if key == self.first or (self.are_folders and key.startswith(self.first)):
             return self.second + key.removeprefix(self.first)
         return self.first + key.removeprefix(self.second)
@@ -56,8 +52,5 @@ def overlap_problem(source: str, target: str) -> str | None:
 
 
 def name_in(folder: str, key: str) -> str:
-    """Return the name that a key would have in another folder.
-
-    For ``b/`` and ``a/port``, that is ``b/port``.
-    """
+    """Return a key's name in another folder. For ``b/`` and ``a/port``, that is ``b/port``."""
     return folder + key.rpartition("/")[2]

@@ -6,16 +6,14 @@ from collections.abc import Iterable
 from typing import Protocol, TypeVar
 
 DEFAULT_VERSIONS = 10
-DEFAULT_AGE_S = 30 * 24 * 3600
-"""The limits of a new cluster's rule."""
+DEFAULT_AGE_S = 30 * 24 * 3600  # The limits of a new cluster's rule.
 
 
 class Rule(Protocol):
     """How many earlier versions the keys with a prefix keep, and for how long."""
 
     @property
-    def prefix(self) -> str:
-        """The prefix that the rule covers."""
+    def prefix(self) -> str: ...
 
     @property
     def versions(self) -> int:
@@ -30,20 +28,16 @@ _Rule = TypeVar("_Rule", bound=Rule)
 
 
 def rule_for(rules: Iterable[_Rule], name: str) -> _Rule | None:
-    """Return the rule with the longest prefix that matches ``name``, which is a key or a prefix.
-
-    Return None if no rule matches, in which case no history is kept for ``name``.
-    """
+    # Return the rule with the longest prefix that matches ``name``, which is a key or a prefix.
+    # With None, no rule matches, and no history is kept for ``name``.
     matching = [rule for rule in rules if name.startswith(rule.prefix)]
     return max(matching, key=lambda rule: len(rule.prefix), default=None)
 
 
 def complete_limits(rules: Iterable[Rule], prefix: str, versions: int | None, age_s: float | None) -> tuple[int, float]:
-    """Return both limits for the rule of ``prefix``. A limit that is None stays as it is.
-
-    If the keys have no rule, or inherit one that keeps nothing, the default applies instead. For
-    example, if ``logs/`` keeps nothing, an age for ``logs/audit/`` is meant to keep some versions.
-    """
+    # A limit that is None stays as it is. If the keys have no rule, or inherit one that keeps
+    # nothing, the default applies instead. For example, if ``logs/`` keeps nothing, an age for
+    # ``logs/audit/`` is meant to keep some versions.
     current = rule_for(rules, prefix)
     if current is None or (current.prefix != prefix and not current.versions):
         kept_versions, kept_age_s = DEFAULT_VERSIONS, float(DEFAULT_AGE_S)

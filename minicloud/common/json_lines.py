@@ -9,17 +9,13 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
-MAX_INT = 2**63 - 1
-"""The largest number allowed in a line.
+MAX_INT = 2**63 - 1  # With this limit, any language can store a line's numbers in signed 64-bit integers.
 
-With this limit, any language can store the number in a signed 64-bit integer.
-"""
-
+# A number that may be 0, such as a size or the last index of a log.
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
-"""A number that may be 0, such as a size or the last index of a log."""
 
+# A number that is at least 1, such as the term or index of an entry.
 Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
-"""A number that is at least 1, such as the term or index of an entry."""
 
 
 class Line(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):

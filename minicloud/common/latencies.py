@@ -7,20 +7,13 @@ from collections.abc import Sequence
 
 
 def percentile(ordered: Sequence[float], rank: float) -> float:
-    """Return a percentile of a sorted, non-empty sequence.
-
-    ``rank`` is in (0, 1]: 0.99 gives the 99th percentile.
-    """
+    """``ordered`` must not be empty. ``rank`` is in (0, 1]: 0.99 gives the 99th percentile."""
     return ordered[math.ceil(rank * len(ordered)) - 1]
 
 
 class Latencies:
-    """Keeps the request count, the longest latency, and a sample of the latencies.
-
-    The sample is evenly spread, and has at most ``limit`` latencies.
-
-    When the sample exceeds the limit, half of it is dropped, and the sampling rate is halved.
-    """
+    # Keeps the request count, the longest latency, and an evenly spread sample of the latencies.
+    # When the sample exceeds ``limit``, half of it is dropped, and the sampling rate is halved.
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -30,7 +23,6 @@ class Latencies:
         self.longest_s = 0.0
 
     def add(self, *seconds: float) -> None:
-        """Add the latency of each request."""
         self._selected += seconds[-self.count % self._stride :: self._stride]
         while len(self._selected) > self._limit:
             del self._selected[1::2]
@@ -39,10 +31,7 @@ class Latencies:
         self.longest_s = max((self.longest_s, *seconds))
 
     def percentiles_ms(self, *ranks: float) -> Sequence[float | None]:
-        """Return percentiles of the latency in milliseconds.
-
-        If there were no requests, return None for each rank.
-        """
+        """If there were no requests, return None for each rank."""
         ordered = sorted(self._selected)
         if not ordered:
             return [None] * len(ranks)

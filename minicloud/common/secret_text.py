@@ -1,7 +1,4 @@
-"""Text and bytes whose ``repr`` hides them.
-
-Sentry records the variables of a traceback's frames.
-"""
+"""Text and bytes whose ``repr`` hides them, because Sentry records the variables of a traceback."""
 
 from __future__ import annotations
 

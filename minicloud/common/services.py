@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-SERVICES_PREFIX = "rollout/"
-"""The keys of every service that runs with ``--service`` begin with this prefix."""
+SERVICES_PREFIX = "rollout/"  # The keys of every service that runs with ``--service`` begin with this prefix.
 
+# Half the maximum length of a key. The rest is needed for the keys under the lock, which also
+# contain a host name.
 MAX_LOCK_BYTES = 512
-"""The maximum length of the lock's name, which is half the maximum length of a key.
-
-The rest is needed for the keys under the lock, which also contain a host name.
-"""
 
 
 def lock_of(service: str) -> str:
-    """Return the name of the lock that ``--service`` stands for."""
     return f"{SERVICES_PREFIX}{service}/lock"
 
 
 def check_service_name(name: str) -> str:
-    """Return the name of a service. Raises ValueError."""
+    """Raises ValueError."""
     if not is_name(name):
         raise ValueError(f"expected the name of a service, such as shop, not {name!r}")
     max_bytes = MAX_LOCK_BYTES - len(lock_of(""))
@@ -28,9 +24,6 @@ def check_service_name(name: str) -> str:
 
 
 def is_name(text: str) -> bool:
-    """Return whether the text is plausible as the name of a lock or a service.
-
-    If the user forgets the option's value, click uses the next word, which is a prefix or another
-    option. So we reject text that looks like either.
-    """
+    # If the user forgets an option's value, click uses the next word, which is a prefix or another
+    # option. So text that looks like either is not plausible as the name of a lock or a service.
     return bool(text) and not text.endswith("/") and not text.startswith("--") and text.isprintable()

@@ -16,31 +16,21 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
 
+# The caller waits this long for its line, which is then usually written, and so survives a crash
+# right afterwards.
 WAIT_S = 0.05
-"""How long the caller waits for a line to be written.
 
-The line is usually written within this time, so it is not lost even if the process crashes right
-afterwards.
-"""
+EXIT_WAIT_S = 2.0  # How long an ending process waits for the remaining lines.
 
-EXIT_WAIT_S = 2.0
-"""How long an ending process waits for the remaining lines."""
-
-MAX_WAITING_LINES = 10_000
-"""Limit on the lines that are queued for a slow reader, about 2 MB.
-
-Further lines are counted and dropped.
-"""
+MAX_WAITING_LINES = 10_000  # That is about 2 MB. Further lines for a slow reader are counted and dropped.
 
 
 class TextSink(Protocol):
     """The output for lines: a text stream, or one of Twisted's rotating log files."""
 
-    def write(self, text: str, /) -> object:
-        """Write a piece of text."""
+    def write(self, text: str, /) -> object: ...
 
-    def flush(self) -> object:
-        """Write out buffered text."""
+    def flush(self) -> object: ...
 
 
 def never_blocking(stream: Any, on_dropped: Callable[[int], str]) -> TextSink:
@@ -63,30 +53,22 @@ def wait_for_last_lines() -> None:
 
 
 class BackgroundWriter:
-    """Writes lines in a thread (implements TextSink).
-
-    ``on_dropped(count)`` returns the line that reports dropped lines.
-    """
+    # Writes lines in a thread. ``on_dropped(count)`` returns the line that reports dropped lines.
 
     def __init__(self, stream: Any, on_dropped: Callable[[int], str]) -> None:
         self.encoding: str = stream.encoding
         # Bypass Python's buffer: if our thread held the buffer's lock at exit, Python would abort.
         self._file = getattr(stream.buffer, "raw", stream.buffer)
-        self._stream = stream
-        """Keeps the stream from being garbage collected, which would close the file."""
+        self._stream = stream  # Keeps the stream from being garbage collected, which would close the file.
         self._on_dropped = on_dropped
-        self._lines: deque[str] = deque()
-        """The lines that are not written yet. The thread is writing the first one."""
+        self._lines: deque[str] = deque()  # The lines that are not written yet. The thread is writing the first one.
         self._dropped = 0
         self._changed = threading.Condition()
         self._thread: threading.Thread | None = None
         _writers.append(self)
 
     def write(self, text: str) -> None:
-        """Queue a line.
-
-        Wait briefly for it to be written, unless earlier lines are still queued.
-        """
+        # Queue a line. Wait briefly for it to be written, unless earlier lines are still queued.
         with self._changed:
             if len(self._lines) >= MAX_WAITING_LINES:
                 self._dropped += 1
@@ -103,7 +85,6 @@ class BackgroundWriter:
         """Do nothing: each line is written as soon as possible."""
 
     def wait(self, seconds: float) -> None:
-        """Wait until all lines are written, but no longer than ``seconds``."""
         with self._changed:
             self._changed.wait_for(lambda: not self._lines, seconds)
 

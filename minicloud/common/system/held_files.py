@@ -12,15 +12,12 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-BRIEF_WAIT_S = 1.0
-"""A wait that is long enough for a virus scanner to read a small file, in seconds."""
+BRIEF_WAIT_S = 1.0  # long enough for a virus scanner to read a small file
 
+# Long enough for a sync client or a backup tool. Other systems than Windows report an open file as
+# a PermissionError only in a folder that is shared from Windows, so a missing permission is the far
+# more likely cause.
 LONG_WAIT_S = 60.0 if sys.platform == "win32" else BRIEF_WAIT_S
-"""A wait that is long enough for a sync client or a backup tool, in seconds.
-
-Other systems than Windows wait only briefly. They report an open file as a PermissionError only in
-a folder that is shared from Windows, so a missing permission is the far more likely cause.
-"""
 
 _FIRST_PAUSE_S = 0.001
 _LONGEST_PAUSE_S = 0.25
@@ -29,10 +26,7 @@ _Result = TypeVar("_Result")
 
 
 def when_released(change: Callable[[], _Result], wait_s: float = LONG_WAIT_S) -> _Result:
-    """Call ``change``, and return its result. Retry while it raises PermissionError.
-
-    If it still fails after ``wait_s`` seconds, the error is raised to the caller.
-    """
+    """Retry ``change`` while it raises PermissionError. After ``wait_s``, raise that error."""
     waited_s = 0.0
     pause_s = _FIRST_PAUSE_S
     while waited_s < wait_s:

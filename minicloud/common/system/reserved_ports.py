@@ -11,8 +11,5 @@ _WSAEACCES = 10013
 
 
 def is_reserved_port(error: OSError | None) -> bool:
-    """Return whether Windows has denied access to a port.
-
-    Python translates that error's ``errno`` to EACCES, so only ``winerror`` has Windows' number.
-    """
+    # Python translates the error's ``errno`` to EACCES, so only ``winerror`` has Windows' number.
     return getattr(error, "winerror", None) == _WSAEACCES

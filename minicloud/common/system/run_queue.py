@@ -12,14 +12,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from io import FileIO
 
-SCHEDSTAT = "/proc/self/schedstat"
-"""The second number in this file is the main thread's total wait, in nanoseconds."""
+SCHEDSTAT = "/proc/self/schedstat"  # The second number in this file is the main thread's total wait, in nanoseconds.
 
+# A wait up to this long may go unnoticed. That spares most file operations a read of SCHEDSTAT,
+# which costs about as much as a small write.
 PRECISION_S = 0.005
-"""A wait up to this long may go unnoticed.
-
-That spares most file operations a read of SCHEDSTAT, which costs about as much as a small write.
-"""
 
 
 class RunQueue:
@@ -32,15 +29,11 @@ class RunQueue:
         self._waited_before_s = 0.0
 
     def open(self, path: str = SCHEDSTAT) -> None:
-        """Begin to measure, if the system allows it.
-
-        A daemon must call this after it has forked.
-        """
+        # Begin to measure, if the system allows it. A daemon must call this after it has forked.
         with suppress(OSError):
             self._file = FileIO(path)
 
     def close(self) -> None:
-        """Stop measuring."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -52,11 +45,8 @@ class RunQueue:
             self._marked_s = self._now()
 
     def without_wait(self, took_s: float) -> float:
-        """Limit the time of the marked operation to the time outside the run queue.
-
-        The wait is not subtracted from ``took_s``, whose clock may have stood still during that
-        same wait.
-        """
+        # Limit the time of the marked operation to the time outside the run queue. The wait is not
+        # subtracted from ``took_s``, whose clock may have stood still during that same wait.
         if self._file is None or took_s <= PRECISION_S:
             return took_s
         elapsed_s = self._now() - self._marked_s

@@ -12,10 +12,8 @@ T = TypeVar("T")
 
 
 class Stopwatch:
-    """Runs only while one of its timed functions runs. These must not call each other.
-
-    With an open ``run_queue``, it leaves out the waits for the processor.
-    """
+    # Runs only while one of its timed functions runs. These must not call each other. With an open
+    # ``run_queue``, it leaves out the waits for the processor.
 
     def __init__(self, now: Callable[[], float], run_queue: RunQueue | None = None) -> None:
         self._now = now
@@ -27,8 +25,6 @@ class Stopwatch:
         return self._total_s
 
     def timed(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Return a function that calls ``function``, and adds the time of the call to the total."""
-
         def call(*args: P.args, **kwargs: P.kwargs) -> T:
             self._run_queue.mark()
             started_s = self._now()

@@ -19,8 +19,7 @@ _advapi32 = ctypes.WinDLL("advapi32", use_last_error=True)
 _kernel32 = ctypes.WinDLL("kernel32", use_last_error=True)
 _kernel32.CreateFileW.restype = wintypes.HANDLE
 
-_OWN_TOKEN = wintypes.HANDLE(-4)
-"""The constant pseudo-handle that ``GetCurrentProcessToken`` returns."""
+_OWN_TOKEN = wintypes.HANDLE(-4)  # The constant pseudo-handle that ``GetCurrentProcessToken`` returns.
 _INVALID_HANDLE = wintypes.HANDLE(-1).value
 _TOKEN_USER = 1
 _SDDL_REVISION = 1
@@ -29,11 +28,7 @@ _WRITE_DAC = 0x40000
 _WRITE_OWNER = 0x80000
 _OWNER_INFORMATION = 1
 _ACCESS_LIST_INFORMATION = 4
-_MAX_DESCRIPTOR_BYTES = 128 * 1024
-"""The buffer size for a security descriptor.
-
-It is ample, because an access list has at most 64 KiB.
-"""
+_MAX_DESCRIPTOR_BYTES = 128 * 1024  # ample, because an access list has at most 64 KiB
 _CREATE_NEW = 1
 _FILE_ATTRIBUTE_NORMAL = 0x80
 
@@ -43,10 +38,8 @@ class _SecurityAttributes(ctypes.Structure):
 
 
 def create_private(path: str) -> int:
-    """Create a file that only this user may open, and return its descriptor for writing.
-
-    Raises OSError, also if it exists.
-    """
+    # Return a descriptor for writing, to a file that only this user may open. Raises OSError, also
+    # if the file exists.
     # In Windows' SDDL syntax, "P" means that nothing is inherited from the folder, and "A;;FA"
     # grants full access to the user.
     rules = f"D:P(A;;FA;;;{_own_user()})"
@@ -64,10 +57,8 @@ def create_private(path: str) -> int:
 
 
 def copy_rights(path: str, descriptor: int) -> None:
-    """Copy the access list and the owner of ``path`` to a file from :func:`create_private`.
-
-    Either is skipped if the user may not set it, or if the file system does not support it.
-    """
+    # Copy the access list and the owner of ``path`` to a file from ``create_private``. Either is
+    # skipped if the user may not set it, or if the file system does not support it.
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(descriptor))
     rights = ctypes.create_string_buffer(_MAX_DESCRIPTOR_BYTES)
     for part in (_ACCESS_LIST_INFORMATION, _OWNER_INFORMATION):

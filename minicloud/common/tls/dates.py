@@ -1,7 +1,4 @@
-"""Builds the messages for a certificate that has expired or is not valid yet.
-
-Nodes and clients share them, so that both use the same wording.
-"""
+"""The messages of nodes and clients for a certificate that has expired or is not valid yet."""
 
 from __future__ import annotations
 
@@ -13,15 +10,11 @@ if TYPE_CHECKING:
 
 
 def shown_date(moment: datetime) -> str:
-    """Format a certificate's date for a message."""
     return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
-    """Return why a certificate is not valid at ``now``, or "" if it is valid.
-
-    The text continues a sentence that begins with "the certificate".
-    """
+    """Complete the sentence "the certificate ...", or return "" if it is valid at ``now``."""
     if certificate.not_valid_after_utc < now:
         return f"has expired on {shown_date(certificate.not_valid_after_utc)}"
     if now < certificate.not_valid_before_utc:
@@ -30,11 +23,8 @@ def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
 
 
 def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> str:
-    """Return a message that explains the certificate's invalid date, and what to do about it.
-
-    Return "" if the certificate is currently valid. The certificate comes from the other side of a
-    connection. ``is_ca`` says whether it belongs to a CA in that side's chain.
-    """
+    # Explain the invalid date of a certificate from the other side of a connection, and what to do
+    # about it. Return "" if it is valid now. With ``is_ca``, it is a CA in that side's chain.
     now = datetime.now(UTC)
     flaw = date_flaw(certificate, now)
     if not flaw:

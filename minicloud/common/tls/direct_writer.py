@@ -16,22 +16,16 @@ from zope.interface import implementer
 
 
 def plain_socket(transport: object) -> socket.socket | None:
-    """Return the socket of a TCP transport.
-
-    Return None if the transport has no plain socket, as with TLS, or if the socket is blocking.
-    """
+    # Return None if the transport has no plain socket, as with TLS, or if the socket is blocking.
     handle = transport.getHandle() if ISystemHandle.providedBy(transport) else None
     return handle if isinstance(handle, socket.socket) and handle.gettimeout() == 0 else None
 
 
 @implementer(IPullProducer)
 class DirectWriter:
-    """Replaces the writing side of a TCP transport, and writes directly to its socket.
-
-    If the socket is full, the unsent bytes and all later writes go to the transport as a backlog.
-    This object then registers as the transport's pull producer, so that the transport tells it when
-    the backlog has been sent.
-    """
+    # Replaces the writing side of a TCP transport. If the socket is full, the unsent bytes and all
+    # later writes go to the transport as a backlog. This object then registers as the transport's
+    # pull producer, so that the transport tells it when the backlog has been sent.
 
     def __init__(self, tcp: Any, own_socket: socket.socket) -> None:
         self._tcp = tcp
@@ -62,7 +56,6 @@ class DirectWriter:
         self._producer = producer
 
     def unregisterProducer(self) -> None:
-        """Undo ``registerProducer``."""
         self._producer = None
         self._is_producer_paused = False
 

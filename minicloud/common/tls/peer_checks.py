@@ -18,7 +18,6 @@ TlsObject: TypeAlias = ssl.SSLObject | ssl.SSLSocket
 
 
 def check_peer(tls: TlsObject) -> None:
-    """Raise UntrustedCertificate if the other side's certificate fails this additional check."""
     if _matches_only_by_common_name(tls):
         raise UntrustedCertificate(HOST_MISMATCH)
 
@@ -33,10 +32,8 @@ def verified_chain(tls: TlsObject) -> list[bytes]:
 
 
 def _matches_only_by_common_name(tls: TlsObject) -> bool:
-    """Return whether OpenSSL matched the host with the common name, despite alternative names.
-
-    OpenSSL does that if no alternative name is a DNS name, as in a certificate for an IP address.
-    """
+    # OpenSSL matches the host with the common name, despite alternative names, if none of those is
+    # a DNS name, as in a certificate for an IP address.
     host = tls.server_hostname
     if host is None or ip_version(host) is not None:
         return False
