@@ -10,12 +10,11 @@ from minicloud.config.keys import Section
 from minicloud.config.sources import ConfigError, Sourced
 from minicloud.storage.presence import leads_to_store
 
+# The key in a file, and the key that ``read_environment`` gives to the unknown variable.
 _KEYS = ("bootstrap_from", "BOOTSTRAP_FROM")
-"""The key in a file, and the key that ``read_environment`` gives to the unknown variable."""
 
 
 def without_bootstrap_from(section: Section) -> tuple[Section, Sourced | None]:
-    """Return the other settings, and ``bootstrap_from`` if it is set."""
     others = {key: each for key, each in section.values.items() if key not in _KEYS}
     found = next((section.values[key] for key in _KEYS if key in section.values), None)
     return evolve(section, values=others), found
