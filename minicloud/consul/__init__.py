@@ -10,5 +10,4 @@ from minicloud.consul.api import ConsulApi
 
 __all__ = ["ConsulApi"]
 
-_ROUTE_MODULES = (agent, keys, sessions, transactions)
-"""Importing these modules adds their routes to the Klein app."""
+_ROUTE_MODULES = (agent, keys, sessions, transactions)  # Importing these modules adds their routes to the Klein app.

@@ -27,7 +27,6 @@ class KeyEntry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
 
 
 def entry(node: Node, key: str, record: Record) -> KeyEntry:
-    """Convert a key and its record to Consul's format."""
     shown = KeyEntry(0, key, 0, record.value or None, record.create_revision, record.revision)
     if type(record) is ExtraRecord:
         extras = record.extras
@@ -38,7 +37,6 @@ def entry(node: Node, key: str, record: Record) -> KeyEntry:
 
 
 def session_problem(session: str) -> str | None:
-    """Return why a text is not a valid session id, or None if it is valid."""
     if not session:
         return "missing session"
     return None if is_session_id(session) else "failed session lookup: the id of a session is a UUID of 36 characters"
@@ -48,21 +46,16 @@ def session_problem(session: str) -> str | None:
 
 
 def json_text(value: Any, pretty: bool) -> bytes:
-    """Return a value as JSON."""
     return msgspec.json.format(encode(value), indent=4) + b"\n" if pretty else encode(value)
 
 
 def answer(value: Any, pretty: bool, header_lines: bytes = NO_STORE) -> Response:
-    """Return a 200 with JSON."""
     return Response(200, json_text(value, pretty), JSON_TYPE, header_lines)
 
 
 def read_lines(node: Node, index: int, stale: bool) -> bytes:
-    """Return the HTTP header lines for the response to a read.
-
-    An index of 0 is sent as 1. Clients send the index back in their next blocking query, and a
-    query with the index 0 returns immediately, so they would poll in a busy loop.
-    """
+    # An index of 0 is sent as 1. Clients send the index back in their next blocking query, and a
+    # query with the index 0 returns immediately, so they would poll in a busy loop.
     return b"X-Consul-Index: %d\r\n%b" % (index or 1, leader_lines(node, stale))
 
 
@@ -81,5 +74,4 @@ class Empty(Response):
     """A response without a body, and therefore without a Content-Type."""
 
     def body_lines(self, request: object) -> bytes:
-        """Return only the ``Content-Length`` header line."""
         return b"Content-Length: 0\r\n"
