@@ -81,20 +81,14 @@ def _with_guide(finding: Verdict) -> Verdict:
 
 
 def judge_one_node(nodes: Sequence[Observed]) -> list[Verdict]:
-    """Return the findings that can be derived from the status of a single node.
-
-    The quorum is not judged, because that would need the status of the other nodes.
-    """
+    """The quorum is not judged, because that would need the status of the other nodes."""
     cluster = ClusterHealth(nodes)
     return [*conflicts.findings(cluster), *maintenance.findings(cluster)]
 
 
 def judge_without_status(certificate_refusals: Mapping[str, str]) -> Verdict:
-    """Return the verdict for the case that no server has sent its status.
-
-    ``certificate_refusals`` has an entry for each server whose certificate the caller has rejected.
-    The key is the server, and the value is the reason.
-    """
+    # ``certificate_refusals`` has the reason for each server whose certificate the caller has
+    # rejected.
     if not certificate_refusals:
         return NO_RESPONSE
     text = " ".join(f"{server} runs, but {reason}." for server, reason in certificate_refusals.items())

@@ -17,32 +17,25 @@ from minicloud.health.findings import listed
 from minicloud.health.liveness import ClusterHealth
 from minicloud.health.observed import NO_STATUS
 
-STATUS_SKEW_S = 1.0
-"""The nodes send their statuses at different moments, so their ages may differ by this much."""
+STATUS_SKEW_S = 1.0  # The nodes send their statuses at different moments, so their ages may differ by this much.
 
+# The cause and the reason for each kind of stall.
 _STALLS = {
     "disk": ("slow_disk", "{node} waited {length} for its disk"),
     "busy": ("busy", "{node} was busy with its own work for {length}"),
     "paused": ("paused", "{node} was paused for {length} (stopped, swapped out, or denied the processor)"),
 }
-"""The cause and the reason for each kind of stall."""
 
+# The values of ``problem_code`` with which a leader steps down by itself.
 _DISK_PROBLEMS = ("disk_full", "folder_unreachable", "data_lost")
-"""The values of ``problem_code`` with which a leader steps down by itself."""
 
 
 @frozen
 class Cause:
-    """Why a leader has changed."""
-
     code: str
+    # Where to look. For ``network`` and ``unknown``, none of these nodes is known to be at fault.
     node_ids: tuple[str, ...]
-    """Where to look.
-
-    For ``network`` and ``unknown``, none of these nodes is known to be at fault.
-    """
-    reason: str
-    """A clause for people, such as "n0 handed over"."""
+    reason: str  # A clause for people, such as "n0 handed over".
 
 
 @frozen
@@ -56,10 +49,8 @@ class LeaderChange:
 
 
 def leader_changes(cluster: ClusterHealth) -> list[LeaderChange]:
-    """Return the changes that the voters remember, the newest last.
-
-    Learners get no requests for votes, so they cannot tell a hand-over from a failure.
-    """
+    # Return the changes that the voters remember, the newest last. Learners get no requests for
+    # votes, so they cannot tell a hand-over from a failure.
     if len({node.status.cluster_id for node in cluster.voters if node.status.cluster_id}) > 1:
         return []  # the terms of different clusters have nothing to do with each other
     records_by_term: dict[int, dict[str, LeaderChangeDocument]] = {}
@@ -77,7 +68,6 @@ def leader_changes(cluster: ClusterHealth) -> list[LeaderChange]:
 
 
 def cause_of_stall(kind: str | None) -> str:
-    """Return the code of the cause that a kind of stall stands for."""
     code, _reason = _STALLS.get(kind or "", ("unknown", ""))
     return code
 

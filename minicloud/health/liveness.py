@@ -32,22 +32,18 @@ from attrs import evolve
 
 from minicloud.health.observed import Observed
 
-ELECTION_MS = 5000
-"""How long an election may take.
+ELECTION_MS = 5000  # How long an election may take. If a node has had no leader for longer, something else is wrong.
 
-If a node has had no leader for longer, something else is wrong.
-"""
-
+# With these values of ``problem_code``, a node neither votes nor confirms writes.
 _OUT_OF_CONSENSUS = ("data_lost", "copy", "displaced", "folder_unreachable", "disk_full")
-"""With these values of ``problem_code``, a node neither votes nor confirms writes."""
 
 
 class ClusterHealth:
     """The nodes of a cluster, with its leader, and whether each member is up."""
 
     def __init__(self, nodes: Sequence[Observed]) -> None:
+        # All nodes that were asked, including nodes that are not members.
         self.nodes = [_without_foreign_status(node) for node in nodes]
-        """All nodes that were asked, including nodes that are not members."""
         self.members = [node for node in self.nodes if node.suffrage]
         self.voters = [node for node in self.members if node.is_voter]
         self.quorum = len(self.voters) // 2 + 1
@@ -59,15 +55,11 @@ class ClusterHealth:
                     self._up[node.node_id] = None
 
     def is_up(self, node_id: str) -> bool | None:
-        """Return whether a member takes part in the cluster.
-
-        None if that is unknown, or if it is not a member.
-        """
+        """Return None if the member's state is unknown, or if the node is not a member."""
         return self._up.get(node_id)
 
     @property
     def down(self) -> list[Observed]:
-        """The members that are known to be down."""
         return [node for node in self.members if self.is_up(node.node_id) is False]
 
     def count_voters(self, is_up: bool | None) -> int:
@@ -75,16 +67,12 @@ class ClusterHealth:
         return sum(self.is_up(node.node_id) is is_up for node in self.voters)
 
     def _is_http_failing(self) -> bool:
-        """Return whether the observer's HTTP connections seem to fail, rather than the nodes.
-
-        See note (1) in the module docstring.
-        """
+        """Return whether the observer's connections fail, not the nodes; see note (1) above."""
         may_have_majority = len(self.voters) - self.count_voters(is_up=False) >= self.quorum
         return self.leader is not None and not (self.leader.responds and may_have_majority)
 
 
 def had_leader_lately(node: Observed) -> bool:
-    """Return whether a node has heard from a leader within the time that an election may take."""
     contact_ms = node.status.last_contact_ms
     return contact_ms is not None and contact_ms < ELECTION_MS
 
@@ -103,12 +91,9 @@ def _without_foreign_status(node: Observed) -> Observed:
 
 
 def _leader_among(members: Sequence[Observed]) -> Observed | None:
-    """Return the current leader, or None.
-
-    Go through the members, highest term first, and return the first leader that one of them names.
-    Skip a leader that is reported as unhealthy, or that says it no longer leads. Also skip a leader
-    that does not respond, unless it is reported as healthy.
-    """
+    # Go through the members, highest term first, and return the first leader that one of them
+    # names. Skip a leader that is reported as unhealthy, or that says it no longer leads. Also skip
+    # a leader that does not respond, unless it is reported as healthy.
     by_id = {node.node_id: node for node in members}
     for node in sorted(members, key=lambda node: -node.status.term):
         leader = by_id.get(node.status.leader_id)

@@ -15,8 +15,7 @@ class Comparison:
     """The hashes that members of one cluster and one version computed at the same log entry."""
 
     index: int
-    hashes: dict[str, dict[str, str]]
-    """By node id, and then by kind of data."""
+    hashes: dict[str, dict[str, str]]  # By node id, and then by kind of data.
 
     def groups(self) -> list[list[str]]:
         """Return the ids of the nodes, grouped by their data, the largest group first."""
@@ -26,7 +25,6 @@ class Comparison:
         return sorted(groups.values(), key=len, reverse=True)
 
     def different_kinds(self) -> list[str]:
-        """Return the kinds of data on which the nodes do not all agree."""
         kinds = dict.fromkeys(kind for hashes in self.hashes.values() for kind in hashes)
         return [kind for kind in kinds if len({hashes.get(kind) for hashes in self.hashes.values()}) > 1]
 
@@ -36,7 +34,6 @@ class Comparison:
         return next((group for group in self.groups() if 2 * len(voters.intersection(group)) > len(voters)), [])
 
     def supersedes(self, other: Comparison) -> bool:
-        """Return whether this comparison is newer than ``other``, and includes all of its nodes."""
         return self.index > other.index and self.hashes.keys() >= other.hashes.keys()
 
 

@@ -9,25 +9,20 @@ from minicloud.health.findings import Verdict, listed
 from minicloud.health.liveness import ClusterHealth
 from minicloud.health.observed import Observed
 
-QUEUE_MS = 5
-"""A node is overloaded if the work for its clients keeps waiting this long for its turn."""
+QUEUE_MS = 5  # A node is overloaded if the work for its clients keeps waiting this long for its turn.
 
+# If an overloaded node uses at most this share of a core, it mostly waits for the processor or its
+# disk.
 HELD_BACK_PERCENT = 50
-"""If an overloaded node uses at most this share of a core, it mostly waits.
-
-It waits for the processor, or for its disk.
-"""
 
 SLOW_COMMIT_MS = 200
-SLOW_COMMIT_HEARTBEATS = 2
-"""A commit is slow if it reaches both limits.
 
-Distant nodes have a longer heartbeat interval, so their usual commits raise no warning.
-"""
+# A commit is slow if it reaches both limits. Distant nodes have a longer heartbeat interval, so
+# their usual commits raise no warning.
+SLOW_COMMIT_HEARTBEATS = 2
 
 
 def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
-    """Yield ``overloaded`` and ``slow_writes``, if they apply."""
     overloaded = [node for node in cluster.members if node.status.pace.queue_ms >= QUEUE_MS]
     if overloaded:
         yield _overloaded(overloaded)

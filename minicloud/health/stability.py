@@ -14,22 +14,19 @@ from minicloud.health.findings import Verdict, listed
 from minicloud.health.liveness import ClusterHealth
 from minicloud.health.observed import Observed
 
-SHOWN_FOR_S = 3600
-"""How long the last change of leader is shown."""
+SHOWN_FOR_S = 3600  # How long the last change of leader is shown.
 
 UNSTABLE_CHANGES = 3
-UNSTABLE_MINUTES = 10
-"""A cluster is unstable after UNSTABLE_CHANGES unplanned changes within UNSTABLE_MINUTES."""
+UNSTABLE_MINUTES = 10  # A cluster is unstable after UNSTABLE_CHANGES unplanned changes within UNSTABLE_MINUTES.
 
 SLOW_SYNC_MS = 100
-SLOW_SYNCS = 5
-"""A disk is slow if SLOW_SYNCS of the nine syncs that its node reports took over SLOW_SYNC_MS."""
+SLOW_SYNCS = 5  # A disk is slow if SLOW_SYNCS of the nine syncs that its node reports took over SLOW_SYNC_MS.
 
 STALLS = 3
 STALL_MS = 500
-STALLS_WITHIN_S = 60
-"""A member is stalling if STALLS stalls of at least STALL_MS have ended within STALLS_WITHIN_S."""
+STALLS_WITHIN_S = 60  # A member is stalling if STALLS stalls of at least STALL_MS have ended within STALLS_WITHIN_S.
 
+# What several changes with the same cause have in common.
 _SUMMARIES = {
     "disk_full": "{any}'s disk was full or nearly full",
     "process_ended": "{any}'s process ended",
@@ -38,7 +35,6 @@ _SUMMARIES = {
     "paused": "{any} was paused",
     "network": "the network between {all} failed, or a virtual machine was paused",
 }
-"""What several changes with the same cause have in common."""
 
 _STEPS = {
     "disk_full": "Free some disk space on {all}.",
@@ -64,10 +60,8 @@ class LastChange:
     new_leader: str
     seconds_ago: float
     cause: str
-    node_id: str | None
-    """The node at which the cause lies, which may be a follower. None if no node is to blame."""
-    text: str
-    """One sentence. It includes strings that nodes have sent, so escape it before you show it."""
+    node_id: str | None  # The node at which the cause lies, which may be a follower. None if no node is to blame.
+    text: str  # One sentence. It includes strings that nodes have sent, so escape it before you show it.
 
 
 def last_change(nodes: Sequence[Observed]) -> LastChange | None:
@@ -94,7 +88,6 @@ def last_change(nodes: Sequence[Observed]) -> LastChange | None:
 
 
 def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
-    """Yield ``unequal_timeouts``, ``slow_disk``, ``unstable`` and ``stalling``, if they apply."""
     yield from _unequal_timeouts(cluster)
     if slow := with_slow_disk(cluster):
         yield _slow_disk(slow)
@@ -105,15 +98,11 @@ def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
 
 
 def with_slow_disk(cluster: ClusterHealth) -> list[Observed]:
-    """Return the members that ``slow_disk`` names."""
     return [node for node in cluster.members if len(_slow_syncs_ms(node)) >= SLOW_SYNCS]
 
 
 def stalling_members(cluster: ClusterHealth) -> list[Observed]:
-    """Return the members that ``stalling`` names.
-
-    It gives way to ``unstable`` and ``slow_disk``.
-    """
+    """The finding ``stalling`` gives way to ``unstable`` and ``slow_disk``."""
     if _causes_of_instability(cluster):
         return []
     slow = with_slow_disk(cluster)
@@ -181,10 +170,8 @@ def _step_for(stalls: Sequence[StallDocument]) -> str:
 
 
 def _unequal_timeouts(cluster: ClusterHealth) -> Iterator[Verdict]:
-    """Yield a finding if a member would give up on a voter's heartbeats too soon.
-
-    Every voter counts, because it may lead next.
-    """
+    # Yield a finding if a member would give up on a voter's heartbeats too soon. Every voter
+    # counts, because it may lead next.
     slowest = max(cluster.voters, key=lambda node: node.status.heartbeat_ms, default=None)
     if slowest is None:
         return
