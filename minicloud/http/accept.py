@@ -4,10 +4,8 @@ from __future__ import annotations
 
 
 def prefers_type(accept: str, wanted: str, usual: str) -> bool:
-    """Return whether the header names the media type ``wanted``, ranked no lower than ``usual``.
-
-    A wildcard such as ``*/*`` names neither type.
-    """
+    # Return whether the header names the media type ``wanted``, ranked no lower than ``usual``. A
+    # wildcard such as ``*/*`` names neither type.
     ranks = {wanted: 0.0, usual: 0.0}
     for item in accept.split(","):
         media_type, *parameters = (part.strip().lower() for part in item.split(";"))
@@ -17,10 +15,7 @@ def prefers_type(accept: str, wanted: str, usual: str) -> bool:
 
 
 def _rank(parameters: list[str]) -> float:
-    """Return the weight in the parameter ``q``.
-
-    It is 1 if there is none, and 0 if it is not a number.
-    """
+    """Return the weight in the parameter ``q``: 1 if there is none, and 0 if it is not a number."""
     for parameter in parameters:
         name, _, value = parameter.partition("=")
         if name.strip() == "q":

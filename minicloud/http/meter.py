@@ -19,12 +19,9 @@ from attrs import define, frozen
 class Usage:
     """What one piece of work has done for one request."""
 
-    body_bytes: int = 0
-    """The bytes of bodies that were received or sent."""
-    status: int = 0
-    """The status of the response, if this piece has sent it."""
-    setup_s: float = 0.0
-    """The time of the TLS handshake, if this piece has begun a connection's first request."""
+    body_bytes: int = 0  # The bytes of bodies that were received or sent.
+    status: int = 0  # The status of the response, if this piece has sent it.
+    setup_s: float = 0.0  # The time of the TLS handshake, if this piece has begun a connection's first request.
 
 
 @frozen
@@ -34,24 +31,19 @@ class FailedHandshake:
     address: str
 
 
+# Called after each piece of work, with the requests that it served and the seconds it took.
 Observer: TypeAlias = Callable[[Mapping[Any, Usage], float], None]
-"""Called after each piece of work, with the requests that it served and the seconds it took."""
 
 
 class Meter:
-    """Reports a server's work to its ``observers``."""
-
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self.observers: list[Observer] = []
+        # The requests of the piece that is running. None between pieces.
         self._served: dict[Hashable, Usage] | None = None
-        """The requests of the piece that is running. None between pieces."""
 
     def timed(self, work: Callable[[], object]) -> None:
-        """Run a piece of work, and report it.
-
-        Inside of another piece, it becomes a part of that.
-        """
+        # Run a piece of work, and report it. Inside of another piece, it becomes a part of that.
         if self._served is not None:
             work()
             return
@@ -65,10 +57,7 @@ class Meter:
         self._report(served, self._now() - began_at)
 
     def note(self, request: Hashable, body_bytes: int = 0, status: int = 0, setup_s: float = 0.0) -> None:
-        """Record that the running code serves ``request``.
-
-        See ``Usage`` for the other arguments.
-        """
+        """Record that the running code serves ``request``."""
         if self._served is None:
             if self.observers:
                 self._report({request: Usage(body_bytes, status, setup_s)}, 0.0)

@@ -24,10 +24,7 @@ select: Any = _select  # typed Any, because the type checker finds no select.epo
 
 
 def listen(reactor: Any, port: int, factory: IProtocolFactory, backlog: int, interface: str) -> IListeningPort:
-    """Listen like ``reactor.listenTCP``.
-
-    On Linux, use ``SocketPoller`` for speed. Raises CannotListenError.
-    """
+    """Like ``reactor.listenTCP``, but faster on Linux. Raises CannotListenError."""
     if sys.platform != "linux":
         listening: IListeningPort = reactor.listenTCP(port, factory, backlog, interface)
         return listening
@@ -44,23 +41,18 @@ class SocketPoller:
         self.callLater = reactor.callLater
         self._reactor = reactor
         self._epoll = select.epoll()
-        self._watched: dict[int, tuple[Any, int]] = {}
-        """Maps a file descriptor to ``(socket, event mask)``."""
+        self._watched: dict[int, tuple[Any, int]] = {}  # Maps a file descriptor to ``(socket, event mask)``.
 
     def addReader(self, socket: Any) -> None:
-        """Call ``doRead`` whenever there is something to read."""
         self._watch(socket, select.EPOLLIN, 0)
 
     def removeReader(self, socket: Any) -> None:
-        """Undo ``addReader``."""
         self._watch(socket, 0, select.EPOLLIN)
 
     def addWriter(self, socket: Any) -> None:
-        """Call ``doWrite`` whenever more can be written."""
         self._watch(socket, select.EPOLLOUT, 0)
 
     def removeWriter(self, socket: Any) -> None:
-        """Undo ``addWriter``."""
         self._watch(socket, 0, select.EPOLLOUT)
 
     def _watch(self, socket: Any, added: int, removed: int) -> None:
@@ -84,16 +76,14 @@ class SocketPoller:
     # For the reactor
 
     def fileno(self) -> int:
-        """Return the file descriptor of the epoll. It is readable when a socket has an event."""
+        """The epoll is readable when a socket has an event."""
         descriptor: int = self._epoll.fileno()
         return descriptor
 
     def logPrefix(self) -> str:
-        """Return the name for log events."""
         return "http"
 
     def doRead(self) -> None:
-        """Dispatch read and write events, and close failed sockets."""
         for descriptor, events in self._epoll.poll(0):
             socket, _ = self._watched.get(descriptor, (None, 0))
             if socket is None:

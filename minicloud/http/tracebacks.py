@@ -12,10 +12,8 @@ from twisted.python.failure import Failure
 
 
 def drop_traceback(failure: Failure) -> None:
-    """Remove the tracebacks from an expected error, after the error has been handled.
-
-    Do not call this for an unexpected error, because the log needs its traceback.
-    """
+    # Call this after an expected error has been handled. The log needs the traceback of an
+    # unexpected error.
     failure.tb = None
     error = failure.value
     while error is not None:

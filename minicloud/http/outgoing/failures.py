@@ -25,6 +25,8 @@ class InvalidRequest(Exception):
     """The URL or a header is invalid, so no connection was attempted."""
 
 
+# Errors that occur before anything is written to a connection. Twisted wraps all later errors in
+# other types, such as ``ResponseFailed``.
 _NEVER_SENT = (
     InvalidRequest,
     HandshakeFailed,
@@ -35,10 +37,6 @@ _NEVER_SENT = (
     UnsupportedAddressFamily,
     RequestNotSent,
 )
-"""Errors that occur before anything is written to a connection.
-
-Twisted wraps all later errors in other types, such as ``ResponseFailed``.
-"""
 
 
 def never_sent(error: BaseException) -> bool:

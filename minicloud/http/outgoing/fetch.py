@@ -9,11 +9,7 @@ import msgspec
 
 from minicloud.http.outgoing.sender import ClientResponse, RequestFailed, Sender
 
-MAX_DOCUMENT_BYTES = 512 * 1024
-"""The size of the largest document that we accept.
-
-The largest real document is ``/events``, which has about 130 kB when it is full.
-"""
+MAX_DOCUMENT_BYTES = 512 * 1024  # The largest real document is ``/events``, which has about 130 kB when it is full.
 
 _Document = TypeVar("_Document")
 
@@ -40,11 +36,9 @@ async def fetch_document(
 ) -> _Document:
     """Return the JSON document at ``url``, or the body as it is if ``kind`` is ``bytes``.
 
-    Raises RequestFailed.
-
     If ``node_id`` is given, the response must come from that member, and must have a
     Content-Length. Without ``node_id``, the URL may lead to a proxy, so a response without a
-    Content-Length is accepted.
+    Content-Length is accepted. Raises RequestFailed.
     """
     response = await sender.fetch(
         "GET", url, headers, timeout_s=timeout_s, max_bytes=MAX_DOCUMENT_BYTES, needs_length=bool(node_id)

@@ -18,12 +18,10 @@ from twisted.internet.interfaces import (
 )
 from zope.interface import implementer
 
+# Delay before trying a host's next address, in seconds. Twisted waits this long even if the
+# previous address refused at once. Its default of 0.3 s would make ``cloudctl`` noticeably slow.
+# RFC 8305 (section 5) requires at least 10 ms.
 NEXT_ADDRESS_AFTER_S: Final = 0.05
-"""Delay before trying a host's next address, in seconds.
-
-Twisted waits this long even if the previous address refused at once. Its default of 0.3 s would
-make ``cloudctl`` noticeably slow. RFC 8305 (section 5) requires at least 10 ms.
-"""
 
 
 @implementer(IStreamClientEndpoint)
@@ -31,10 +29,8 @@ make ``cloudctl`` noticeably slow. RFC 8305 (section 5) requires at least 10 ms.
 class NamedHostEndpoint:
     """Connects to a host name, with one timeout for the lookup and the connection.
 
-    Twisted's own timeout starts after the lookup.
-
-    If cancelled during the lookup, it fails with ConnectingCancelledError. Twisted would report an
-    unknown host.
+    Twisted's own timeout starts after the lookup. If cancelled during the lookup, this endpoint
+    fails with ConnectingCancelledError. Twisted would report an unknown host.
     """
 
     reactor: Any
@@ -78,7 +74,6 @@ class _FixedNameReactor:
         return getattr(self._reactor, name)
 
     def resolveHostName(self, receiver: Any, hostName: str, *arguments: Any, **named: Any) -> Any:
-        """Look up the fixed name."""
         return self._reactor.nameResolver.resolveHostName(receiver, self._host, *arguments, **named)
 
 

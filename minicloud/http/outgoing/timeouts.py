@@ -12,14 +12,12 @@ class RequestGroup:
     """Requests in progress whose timeouts can be shortened together."""
 
     def __init__(self) -> None:
+        # An ordered set, so that the requests time out in the order in which they were sent.
         self.members: dict[RequestTimeouts, None] = {}
-        """An ordered set, so that the requests time out in the order in which they were sent."""
 
     def time_out_within(self, seconds: float, reason: str) -> None:
-        """Let the current requests fail with ``reason``, unless they end within ``seconds``.
-
-        Requests that join the group later are not affected.
-        """
+        # Let the current requests fail with ``reason``, unless they end within ``seconds``.
+        # Requests that join the group later are not affected.
         for member in self.members:
             member.shorten(seconds, reason)
 
@@ -58,17 +56,14 @@ class RequestTimeouts:
             self._reset_timer()
 
     def received(self) -> None:
-        """Record that a piece of the response has arrived."""
         self._has_response = True
         self.sent()
 
     def sent(self) -> None:
-        """Record that a piece of the request was sent."""
         self._last_piece_at = self._reactor.seconds()
         self._reset_timer()
 
     def end(self) -> None:
-        """Stop the timer."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         if self._group is not None:

@@ -8,12 +8,10 @@ import sys
 from typing import Any
 
 _SIO_TCP_INITIAL_RTO = 0x98000011
-_NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
-"""Tells Windows not to resend a SYN.
 
-This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps the default round-trip time, and 0xFE
-is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``.
-"""
+# Tells Windows not to resend a SYN. This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps
+# the default round-trip time, and 0xFE is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``.
+_NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
 
 
 class WindowsConnectReactor:
@@ -31,7 +29,6 @@ class WindowsConnectReactor:
         return getattr(self._reactor, name)
 
     def connectTCP(self, host: str, *arguments: Any, **named: Any) -> Any:
-        """Connect to an IP address."""
         connector = self._reactor.connectTCP(host, *arguments, **named)
         # Twisted connects in the next reactor turn, so there is still time to configure the socket.
         # There is no socket if file descriptors ran out, or if the reactor is simulated.
