@@ -19,8 +19,8 @@ from minicloud.kv.outcomes import NoLease, StepFailure, StepProblem, StepsDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record, RecordExtras, extras_of
 
+# Limit on the keys that one command's ``get-tree`` and ``delete-tree`` steps cover together.
 MAX_TREE_KEYS = MAX_DELETED_KEYS
-"""Limit on the keys that one command's ``get-tree`` and ``delete-tree`` steps cover together."""
 
 
 @define(eq=False)
@@ -41,10 +41,8 @@ class StepTaker:
     _read_bytes: int = field(default=0, init=False)
 
     def take(self, revision: int, command: ConsulSteps) -> StepsDone:
-        """Try all steps, even after a failure, as Consul does.
-
-        If any step fails, the caller must roll back the changes of the other steps.
-        """
+        # Try all steps, even after a failure, as Consul does. If any step fails, the caller must
+        # roll back the changes of the other steps.
         failures = []
         for number, step in enumerate(command.steps):
             old = self._get(step.key)
@@ -108,10 +106,7 @@ class StepTaker:
         return "too_large" if self._read_bytes > MAX_RESULT_BYTES else None
 
     def _extras_after(self, step: Step, old: RecordExtras) -> RecordExtras:
-        """Return the RecordExtras (lease, flags, lock count) of a key after a step has written it.
-
-        Consul's locks are advisory: a plain write succeeds, and leaves the holder unchanged.
-        """
+        """Consul's locks are advisory: a plain write succeeds, and leaves the holder unchanged."""
         if step.verb == "lock":
             lock_index = old.lock_index if old.lease == step.session else old.lock_index + 1
             return RecordExtras(

@@ -21,18 +21,13 @@ class Contents:
     """The keys that have arrived so far."""
 
     records: OrderedRecords[Record] = field(factory=OrderedRecords, init=False)
-    bytes_used: int = field(default=0, init=False)
-    """Total size of all keys (as UTF-8) and values, in bytes."""
+    bytes_used: int = field(default=0, init=False)  # Total size of all keys (as UTF-8) and values, in bytes.
     keys_with_ttl: list[str] = field(factory=list, init=False)
     _last_key: str = field(default="", init=False)
 
     def add(self, records: dict[str, Record]) -> None:
-        """Add the next records. The dict itself is kept, not a copy.
-
-        Raises:
-            ValueError: the keys are not in order, or do not come after those added before. Nothing
-                was added.
-        """
+        # The dict itself is kept, not a copy. If the keys are not in order, or do not come after
+        # those added before, raise ValueError and add nothing.
         if not records:
             return
         keys = list(records)
@@ -44,7 +39,6 @@ class Contents:
         self.records.extend(records)
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free the records, a little at each step."""
         return self.records.free_in_steps()
 
 
@@ -61,10 +55,7 @@ class Staged(Contents):
 
 
 def records_of(puts: Sequence[tuple[str, bytes, int]], flags: Sequence[int], revision: int = 0) -> dict[str, Record]:
-    """Return the keys of a backup as new records.
-
-    Stage describes ``puts`` and ``flags``. Staged explains why ``revision`` is 0 by default.
-    """
+    """Stage describes ``puts`` and ``flags``. Staged explains why ``revision`` is 0 by default."""
     records = {
         key: Record(value, revision, revision, 1, ttl_ms, revision if ttl_ms else 0) for key, value, ttl_ms in puts
     }
@@ -75,18 +66,12 @@ def records_of(puts: Sequence[tuple[str, bytes, int]], flags: Sequence[int], rev
 
 
 def restored(record: Record, revision: int) -> Record:
-    """Return a staged record with the Restore's ``revision`` filled in.
-
-    Any other record is returned unchanged.
-    """
+    """Fill in the Restore's ``revision`` in a staged record. Return any other record unchanged."""
     if record.revision:
         return record
     return replace(record, revision=revision, create_revision=revision, ttl_revision=revision if record.ttl_ms else 0)
 
 
 def byte_size(records: Block) -> int:
-    """Return the total size of keys (as UTF-8) and values, in bytes.
-
-    ``join`` and ``map`` are used for speed.
-    """
+    """Return the size of keys (as UTF-8) and values. ``join`` and ``map`` are used for speed."""
     return len("".join(records).encode("utf-8")) + sum(map(len, map(_value_of, records.values())))

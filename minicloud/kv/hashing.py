@@ -26,11 +26,9 @@ from minicloud.kv.records import ExtraRecord, Record
 from minicloud.kv.tokens import Token
 from minicloud.kv.views import FrozenView, SavedPart
 
-KINDS = ("keys", "leases", "queues", "tokens", "outcomes", "history")
-"""The kinds of data. Each has a hash of its own."""
+KINDS = ("keys", "leases", "queues", "tokens", "outcomes", "history")  # The kinds of data. Each has a hash of its own.
 
-HASH_DIGITS = 12
-"""Hexadecimal digits of a hash. The sum of all kinds' hashes must fit into a metric's float."""
+HASH_DIGITS = 12  # Hexadecimal digits of a hash. The sum of all kinds' hashes must fit into a metric's float.
 
 _KIND_OF_OTHER = {Lease: "leases", Delay: "leases", Waiter: "queues", Token: "tokens"}
 
@@ -78,10 +76,7 @@ def _parts(view: FrozenView) -> Iterator[tuple[str, Iterable[object]]]:
 
 
 def _plain(item: object) -> object:
-    """Replace all structs in ``item`` by lists.
-
-    Keys and versions are too many for this function.
-    """
+    # Replace all structs in ``item`` by lists. Keys and versions are too many for this function.
     if isinstance(item, Struct):
         return [type(item).__name__, *map(_plain, astuple(item))]
     if isinstance(item, tuple | list):

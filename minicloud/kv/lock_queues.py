@@ -22,40 +22,28 @@ from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import TooMany
 from minicloud.kv.records import RecordExtras
 
+# Limit on the waiters of all locks together. Each waiter has a connection, and the leader checks
+# all waiters a few times a second.
 MAX_WAITERS = 10_000
-"""Limit on the waiters of all locks together.
-
-Each waiter has a connection, and the leader checks all waiters a few times a second.
-"""
 
 
 class Waiter(Struct, frozen=True, gc=False, tag="waiter", omit_defaults=True, forbid_unknown_fields=True):
-    """A client in the queue of a lock."""
-
     key: str
     ticket: str
-    owner: int = 0
-    """See ``Acquire.owner``."""
+    owner: int = 0  # as in Acquire
 
 
 class LockQueues:
-    """The waiters of each lock that has any."""
-
     def __init__(self) -> None:
+        # The waiters of each lock, by ticket. Each queue is an OrderedDict, because a plain dict
+        # would have to skip the slots of all removed waiters to find the first one.
         self._by_key: dict[str, OrderedDict[str, Waiter]] = {}
-        """The waiters of each lock, by ticket.
-
-        Each queue is an OrderedDict, because a plain dict would have to skip the slots of all
-        removed waiters to find the first one.
-        """
         self._count = 0
-        self.counts: Counter[int] = Counter()
-        """The number of waiters of each owner that has any."""
+        self.counts: Counter[int] = Counter()  # The number of waiters of each owner that has any.
+        # The keys of all locks that are currently held, so that they can be listed quickly.
         self.held: OrderedRecords[bool] = OrderedRecords()
-        """The keys of all locks that are currently held, so that they can be listed quickly."""
 
     def __len__(self) -> int:
-        """Return the number of waiters."""
         return self._count
 
     @property
@@ -79,11 +67,9 @@ class LockQueues:
             self.held.remove(key)
 
     def first(self, key: str) -> str | None:
-        """Return the first ticket in the queue of a key, or None."""
         return next(iter(self.tickets(key)), None)
 
     def has(self, key: str, ticket: str) -> bool:
-        """Return whether a ticket is in the queue of a key."""
         return ticket in self._by_key.get(key, ())
 
     def add(self, waiter: Waiter) -> TooMany | None:
@@ -97,7 +83,6 @@ class LockQueues:
         return None
 
     def remove(self, key: str, ticket: str) -> None:
-        """Remove a waiter if it is there."""
         if self.has(key, ticket):
             owner = self._by_key[key].pop(ticket).owner
             self.counts[owner] -= 1

@@ -29,14 +29,11 @@ class KeyRange:
     """The keys that begin with ``prefix``, with an optional lower bound."""
 
     prefix: str = ""
-    start: str = ""
-    """Inclusive lower bound."""
-    after: str | None = None
-    """Exclusive lower bound: the last key of the previous page."""
+    start: str = ""  # Inclusive lower bound.
+    after: str | None = None  # Exclusive lower bound: the last key of the previous page.
 
     @property
     def first(self) -> str:
-        """The string at which the range begins."""
         return max(self.prefix, self.start, self.after or "")
 
     @property

@@ -20,8 +20,7 @@ from minicloud.kv.records import ExtraRecord, Record, extras_of, is_permanent
 if TYPE_CHECKING:
     from minicloud.kv.store import Store
 
-MAX_GUARDED_KEYS = 100_000
-"""Limit on the keys under the prefix of a Guard. Checking that many takes about 10 ms."""
+MAX_GUARDED_KEYS = 100_000  # Limit on the keys under the prefix of a Guard. Checking that many takes about 10 ms.
 
 _revision_of = attrgetter("revision")
 _ttl_of = attrgetter("ttl_ms")
@@ -36,10 +35,7 @@ def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
 
 
 def holder_conflict(store: Store, key: str, record: Record | None) -> Conflict | None:
-    """Return a Conflict if no edit may touch this key, otherwise None.
-
-    No edit may touch a key that expires, or a lock that a client holds or waits for.
-    """
+    """No edit may touch a key that expires, or a lock that a client holds or waits for."""
     if record is None:
         is_awaited = store.leases.is_delayed(key) or store.queues.first(key) is not None
         return Conflict(key, "held", None) if is_awaited else None
@@ -59,14 +55,11 @@ def _edit_conflict(store: Store, edit: Edit) -> Conflict | None:
 
 
 def _guard_conflict(store: Store, guard: Guard) -> Conflict | TooMany | None:
-    """Return a Conflict if a permanent key under the guard's prefix has changed, otherwise None.
-
-    The check does not need the history. A key that was written has a revision above the guard's. If
-    there is no such key, then a smaller number of keys means that a key was deleted.
-
-    The check blocks the node. For speed, it handles the keys a block at a time, without sorting
-    them, and with built-in functions.
-    """
+    # The check does not need the history. A key that was written has a revision above the guard's.
+    # If there is no such key, then a smaller number of keys means that a key was deleted.
+    #
+    # The check blocks the node. For speed, it handles the keys a block at a time, without sorting
+    # them, and with built-in functions.
     keys = KeyRange(guard.prefix)
     if store.count(keys) > MAX_GUARDED_KEYS:
         return TooMany("keys under the prefix", MAX_GUARDED_KEYS)
@@ -94,11 +87,8 @@ def _only_permanent(records: Collection[Record]) -> Collection[Record]:
 
 
 def _deleted_key(store: Store, guard: Guard) -> str:
-    """Return a key that was deleted after the guard's revision.
-
-    Only the first MAX_DELETED_KEYS key histories under the prefix are searched. If they show no
-    such key, return the prefix itself.
-    """
+    # Return a key that was deleted after the guard's revision, or else the prefix itself. Only the
+    # first MAX_DELETED_KEYS key histories under the prefix are searched.
     for key, history in islice(store.history.items(KeyRange(guard.prefix)), MAX_DELETED_KEYS):
         if history.versions[-1].revision > guard.revision:
             return key

@@ -16,16 +16,13 @@ from minicloud.kv.history.reads import Steps, complete_since, slices_of
 from minicloud.kv.history.versions import CLOCK_TOLERANCE_MS, DroppedRepeats, RevisionTime, Version
 from minicloud.kv.store import Store
 
+# How long a stamp may lie in the future before we blame the stamp. A stamp in the future may mean
+# that the leader's clock is behind. If the stamp is still in the future this long after it was
+# written, we blame the stamp instead. Otherwise, one write with a wrong year would make ages
+# unusable for good.
 SETTLED_MS = 3600 * 1000
-"""How long a stamp may lie in the future before we blame the stamp.
 
-A stamp in the future may mean that the leader's clock is behind. If the stamp is still in the
-future this long after it was written, we blame the stamp instead. Otherwise, one write with a wrong
-year would make ages unusable for good.
-"""
-
-DRIFT = 1.1
-"""How much faster than the wall clock we allow the monotonic clock to run."""
+DRIFT = 1.1  # How much faster than the wall clock we allow the monotonic clock to run.
 
 _NO_WRITE = RevisionTime(0, 0)
 
@@ -67,28 +64,22 @@ class _Stamps:
 
     time_ms: int
     now_ms: int
-    settled_revision: int
-    """The newest revision that is certainly SETTLED_MS old."""
-    older_revision: int
-    """The newest revision that is certainly older than the moment, by the monotonic clock."""
+    settled_revision: int  # The newest revision that is certainly SETTLED_MS old.
+    older_revision: int  # The newest revision that is certainly older than the moment, by the monotonic clock.
 
-    last_before: RevisionTime = _NO_WRITE
-    """The newest write that is stamped no later than the moment."""
+    last_before: RevisionTime = _NO_WRITE  # The newest write that is stamped no later than the moment.
     highest_before_ms: int = 0
-    first_after: float = inf
-    """The lowest revision with a credible stamp after the moment."""
-    last_after: int = 0
-    """The highest revision with a stamp after the moment."""
+    first_after: float = inf  # The lowest revision with a credible stamp after the moment.
+    last_after: int = 0  # The highest revision with a stamp after the moment.
     highest_after_ms: int = 0
-    last_misplaced: int = 0
-    """The highest revision that is stamped after the moment, but is certainly older."""
+    last_misplaced: int = 0  # The highest revision that is stamped after the moment, but is certainly older.
 
     def is_credible(self, revision: int, time_ms: int) -> bool:
         """Return whether a stamp counts as evidence against other clocks, see SETTLED_MS."""
         return time_ms <= self.now_ms + CLOCK_TOLERANCE_MS or revision > self.settled_revision
 
     def add(self, revision: int, time_ms: int) -> None:
-        """Add the stamp of a write. A time of 0 is unknown."""
+        """A time of 0 is unknown."""
         if time_ms > self.time_ms:
             self.last_after = max(self.last_after, revision)
             if revision <= self.older_revision:
@@ -108,10 +99,7 @@ class _Stamps:
         return self.first_after < last.revision or max(earlier_ms) > last.time_ms + CLOCK_TOLERANCE_MS
 
     def shows_slow_leader(self, others: list[RevisionTime]) -> bool:
-        """Return whether the leader's clock is behind the stamps.
-
-        If so, an age may reach too far back.
-        """
+        """If the leader's clock is behind the stamps, an age may reach too far back."""
         highest_ms = max([self.highest_after_ms, *(each.time_ms for each in others)])
         is_behind = highest_ms > self.now_ms + CLOCK_TOLERANCE_MS
         return (self.last_after if is_behind else self.last_misplaced) > self.last_before.revision

@@ -21,33 +21,26 @@ from minicloud.kv.rewrites import holder_conflict
 from minicloud.kv.store import Store
 from minicloud.kv.views import FrozenView
 
-STEP_BYTES = 1024 * 1024
-"""How many bytes of values one step of the search compares and hashes. That takes about 2 ms."""
+STEP_BYTES = 1024 * 1024  # How many bytes of values one step of the search compares and hashes. That takes about 2 ms.
 
 Mode: TypeAlias = Literal["only_new", "overwrite", "exact"]
 
 
 @frozen
 class Copy:
-    """What to copy or move.
-
-    The names are two different keys, or two folders that do not overlap.
-    """
+    """The names are two different keys, or two folders that do not overlap."""
 
     source: str
     target: str
+    # What happens to a target key with another value. With None, the plan lists such keys in
+    # ``kept``, and must not be carried out if there are any.
     mode: Mode | None
-    """What happens to a target key with another value.
-
-    With None, the plan lists such keys in ``kept``, and must not be carried out if there are any.
-    """
     is_move: bool
+    # If not empty, only these keys of the source folder are copied. They include its name.
     chosen_keys: tuple[str, ...] = ()
-    """If not empty, only these keys of the source folder are copied. They include its name."""
 
     @property
     def is_of_folder(self) -> bool:
-        """Whether the names are folders."""
         return self.source.endswith("/")
 
     @property
@@ -58,7 +51,6 @@ class Copy:
         return [self.source, self.target] if self.mode == "exact" else [self.source]
 
     def target_of(self, key: str) -> str:
-        """Return the new name of a source key."""
         return self.target + key.removeprefix(self.source)
 
 
@@ -83,7 +75,7 @@ class NameTooLong(Exception):
 
 
 def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
-    """Plan a copy or a move. Raises the exceptions of this module, and Obstructed."""
+    """Raises the exceptions of this module, and Obstructed."""
     plan = EditPlan(store.revision, accepts_any_value=copy.mode == "only_new")
     folders = yield from _read_folders(store, copy)
     plan.skipped = [key for folder in folders.values() for key in folder.in_use]
@@ -117,8 +109,7 @@ class _Folder:
     """The keys of a folder at one revision, in order."""
 
     permanent: dict[str, Record]
-    in_use: list[str]
-    """The locks and the expiring keys."""
+    in_use: list[str]  # The locks and the expiring keys.
 
 
 def _read_folders(store: Store, copy: Copy) -> Steps[dict[str, _Folder]]:

@@ -13,18 +13,13 @@ from minicloud.kv.commands import REPEATS_FORMAT
 
 @frozen
 class Behaviour:
-    """What the history does with the entries of one format."""
-
-    drops_repeats_first: bool
-    """Whether a key loses its repeats before its oldest version."""
+    drops_repeats_first: bool  # Whether a key loses its repeats before its oldest version.
+    # Whether adding or removing a rule does not change how far back other prefixes can be read.
     keeps_since_apart: bool
-    """Whether adding or removing a rule does not change how far back other prefixes can be read."""
+    # Whether a key that is released at the end of its session keeps the author of its value.
     released_key_keeps_author: bool
-    """Whether a key that is released at the end of its session keeps the author of its value."""
-    requeues_every_key: bool
-    """Whether an entry that changes several keys moves each of them in its queue."""
-    limits_dropped_versions: bool
-    """Whether ``MAX_WRITE_VERSIONS`` applies to an entry that changes several keys."""
+    requeues_every_key: bool  # Whether an entry that changes several keys moves each of them in its queue.
+    limits_dropped_versions: bool  # Whether ``MAX_WRITE_VERSIONS`` applies to an entry that changes several keys.
 
 
 _FORMAT_6 = Behaviour(
@@ -45,8 +40,5 @@ _FROM_FORMAT_7 = Behaviour(
 
 
 def behaviour_of(log_format: int) -> Behaviour:
-    """Return the behaviour for a ``Stamped.format``.
-
-    A log that has never named one has format 6.
-    """
+    """A log that has never named a format has format 6."""
     return _FROM_FORMAT_7 if log_format >= REPEATS_FORMAT else _FORMAT_6

@@ -31,30 +31,21 @@ from minicloud.kv.history.versions import DroppedRepeats, Version
 
 
 class Repeats(Struct, frozen=True, gc=False):
-    """The information about repeats in one key history."""
-
-    dropped: tuple[DroppedRepeats, ...]
-    """The summaries of the dropped repeats, the oldest first."""
+    dropped: tuple[DroppedRepeats, ...]  # The summaries of the dropped repeats, the oldest first.
+    # The position of the first kept repeat, if dropping it needs no update of ``dropped``.
+    # Otherwise, this is 0. No update is needed if all versions from that position on are repeats
+    # without a note, and have the same author as the newest dropped repeat. This field could be
+    # calculated from the versions. It is stored only so that ``KeyHistories.append`` need not scan
+    # them.
     steady_from: int = 0
-    """The position of the first kept repeat, if dropping it needs no update of ``dropped``.
-
-    Otherwise, this is 0.
-
-    No update is needed if all versions from that position on are repeats without a note, and have
-    the same author as the newest dropped repeat. This field could be calculated from the versions.
-    It is stored only so that ``KeyHistories.append`` need not scan them.
-    """
 
 
+# The shared value for any key history that has repeats, but has not dropped any.
 ONLY_KEPT_REPEATS = Repeats(dropped=())
-"""The shared value for any key history that has repeats, but has not dropped any."""
 
 
 def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...]) -> Repeats | None:
-    """Return the Repeats for a key's versions.
-
-    Return None if no version is a repeat, and no repeat was dropped between the versions.
-    """
+    """Return None if no version is a repeat, and no repeat was dropped between the versions."""
     if dropped and dropped[0].after < versions[0].revision:
         dropped = tuple(each for each in dropped if each.after >= versions[0].revision)
     first = first_repeat(versions)
@@ -69,10 +60,7 @@ def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...
 
 
 def first_repeat(versions: tuple[Version, ...]) -> int:
-    """Return the position of the oldest repeat.
-
-    The first version cannot be one, so 0 means that there is none.
-    """
+    """Return the position of the oldest repeat, or 0: the first version cannot be a repeat."""
     for position in range(1, len(versions)):
         if versions[position].repeats(versions[position - 1]):
             return position
@@ -82,10 +70,8 @@ def first_repeat(versions: tuple[Version, ...]) -> int:
 def drop_repeats(
     versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...], count: int
 ) -> tuple[tuple[Version, ...], tuple[DroppedRepeats, ...]]:
-    """Drop up to ``count`` repeats, the oldest first, but never the current version.
-
-    Return the new ``versions`` and the new ``dropped``.
-    """
+    # Drop up to ``count`` repeats, the oldest first, but never the current version. Return the new
+    # ``versions`` and the new ``dropped``.
     kept = [versions[0]]
     by_original = {each.after: each for each in dropped}
     position = 1

@@ -20,36 +20,24 @@ from minicloud.kv.store import Store
 
 @define
 class RevisionKeys:
-    """The keys that some revisions have changed."""
-
     revisions: frozenset[int]
-    keys: list[str]
-    """The keys that are known to have been changed, in order."""
-    unknown_revisions: list[int]
-    """The revisions for which the history lacks changes, or may lack some."""
-    empty_revisions: list[int]
-    """The revisions that certainly changed no permanent key."""
+    keys: list[str]  # The keys that are known to have been changed, in order.
+    unknown_revisions: list[int]  # The revisions for which the history lacks changes, or may lack some.
+    empty_revisions: list[int]  # The revisions that certainly changed no permanent key.
+    # The revisions in ``unknown_revisions``, plus those that only this node knows to be empty. The
+    # latter count as empty only because of this node's ``StoreHistory.empty_revisions``, which is
+    # not replicated. This list decides which keys are left out, because it is the same on every
+    # node. Otherwise, the leader could write a key that a dry run on another node has left out.
     unproven_revisions: list[int]
-    """The revisions in ``unknown_revisions``, plus those that only this node knows to be empty.
-
-    The latter count as empty only because of this node's ``StoreHistory.empty_revisions``, which is
-    not replicated. This list decides which keys are left out, because it is the same on every node.
-    Otherwise, the leader could write a key that a dry run on another node has left out.
-    """
+    # The keys that the missing changes may have affected, in order. Each has dropped versions, so
+    # its history cannot tell whether it was affected.
     doubtful: list[str]
-    """The keys that the missing changes may have affected, in order.
-
-    Each has dropped versions, so its history cannot tell whether it was affected.
-    """
 
 
 def keys_of_revisions(store: Store, revisions: Iterable[int]) -> Steps[RevisionKeys]:
-    """Find the keys that some revisions have changed.
-
-    Each version records how many keys its revision changed, so we notice if a version is missing.
-    If we find no version at all for a revision, there are two cases. If some key may have dropped a
-    version with that revision, the revision is unknown. Otherwise, it changed no permanent key.
-    """
+    # Each version records how many keys its revision changed, so we notice if a version is missing.
+    # If we find no version at all for a revision, there are two cases. If some key may have dropped
+    # a version with that revision, the revision is unknown. Otherwise, it changed no permanent key.
     wanted = frozenset(revisions)
     keys, expected_counts, found_counts, never_lost = yield from _search(store, wanted)
     lost_deletes_through = complete_since(store, "", is_prefix=True).revision
@@ -72,14 +60,10 @@ def keys_of_revisions(store: Store, revisions: Iterable[int]) -> Steps[RevisionK
 class _Found(NamedTuple):
     """What the kept versions say about some revisions."""
 
-    keys: list[str]
-    """The keys that have a version at one of the revisions, in order."""
-    expected_counts: dict[int, int]
-    """How many keys each revision has changed, according to its versions."""
-    found_counts: Counter[int]
-    """How many versions of each revision were found."""
-    never_lost: list[int]
-    """The revisions at which none of the searched keys can have dropped a version, in order."""
+    keys: list[str]  # The keys that have a version at one of the revisions, in order.
+    expected_counts: dict[int, int]  # How many keys each revision has changed, according to its versions.
+    found_counts: Counter[int]  # How many versions of each revision were found.
+    never_lost: list[int]  # The revisions at which none of the searched keys can have dropped a version, in order.
 
 
 def _search(store: Store, wanted: frozenset[int]) -> Steps[_Found]:

@@ -20,58 +20,38 @@ from minicloud.kv.records import Change
 from minicloud.kv.watch.encoded_batches import EncodedBatches
 from minicloud.kv.watch.packed_changes import PackedChanges, pack
 
+# Limit on the changes in the buffer. At 30,000 writes a second, the buffer covers six seconds: long
+# enough for a watcher to resume after an election. With small values, the buffer uses up to 60 MB.
+# If the changes overwrite each other, packing the older parts saves about half of that.
 MAX_CHANGES = 200_000
-"""Limit on the changes in the buffer.
 
-At 30,000 writes a second, the buffer covers six seconds: long enough for a watcher to resume after
-an election. With small values, the buffer uses up to 60 MB. If the changes overwrite each other,
-packing the older parts saves about half of that.
-"""
-
+# Limit on the keys and values in the buffer, in bytes. A value stays here even after its key is
+# overwritten or deleted.
 MAX_BYTES = 64 * 1024 * 1024
-"""Limit on the keys and values in the buffer, in bytes.
 
-A value stays here even after its key is overwritten or deleted.
-"""
-
+# Limit on the changes in one part of the buffer. Reading or dropping a part takes about 0.1 ms.
+# Packing or unpacking it takes about 1 ms.
 MAX_PART_CHANGES = 1000
-"""Limit on the changes in one part of the buffer.
 
-Reading or dropping a part takes about 0.1 ms. Packing or unpacking it takes about 1 ms.
-"""
-
+# Limit on the keys and values in one part, in bytes. A value above the limit gets its own part.
+# Encoding a part takes a few milliseconds.
 MAX_PART_BYTES = 256 * 1024
-"""Limit on the keys and values in one part, in bytes.
 
-A value above the limit gets its own part. Encoding a part takes a few milliseconds.
-"""
+UNPACKED_PARTS = 20  # This many of the newest parts are not packed, so that watchers that lag a little need not unpack.
 
-UNPACKED_PARTS = 20
-"""How many of the newest parts are not packed.
-
-This way, watchers that lag a little need not unpack.
-"""
-
+# Limit on the cache of encoded events, as a fraction of the limit on the buffer. That is 8 MiB, or
+# about twenty parts. Watchers that are up to twenty parts apart can therefore reuse the same
+# encoded events.
 ENCODED_SHARE = 1 / 8
-"""Limit on the cache of encoded events, as a fraction of the limit on the buffer.
 
-That is 8 MiB, or about twenty parts. Watchers that are up to twenty parts apart can therefore reuse
-the same encoded events.
-"""
-
-_ALL = 2**31
-"""Higher than any ``Change.number``."""
+_ALL = 2**31  # Higher than any ``Change.number``.
 
 
 class Position(NamedTuple):
-    """A point in the buffer, right after one Change.
-
-    ``revision`` and ``number`` identify that change.
-    """
+    """The point in the buffer right after the Change with this ``revision`` and ``number``."""
 
     revision: int
-    number: int = _ALL
-    """By default, the position is after all changes of the revision."""
+    number: int = _ALL  # By default, the position is after all changes of the revision.
 
     @property
     def ends_revision(self) -> bool:
@@ -83,19 +63,16 @@ class Position(NamedTuple):
 class WatchedKeys:
     """One key, or all keys with a prefix."""
 
-    name: str
-    """The key or the prefix."""
+    name: str  # The key or the prefix.
     is_prefix: bool
 
     def of(self, changes: Sequence[Change]) -> list[Change]:
-        """Return the changes that affect the watched keys."""
         name = self.name
         if self.is_prefix:
             return [change for change in changes if change.key.startswith(name)]
         return [change for change in changes if change.key == name]
 
     def includes_any(self, keys: Sequence[str]) -> bool:
-        """Return whether any of ``keys`` is watched."""
         name = self.name
         if self.is_prefix:
             return any(key.startswith(name) for key in keys)
@@ -104,24 +81,21 @@ class WatchedKeys:
 
 class _Forget(NamedTuple):
     keys: WatchedKeys
-    is_forgotten: Callable[[Change], bool]
-    """Returns whether the value of a change must be erased."""
+    is_forgotten: Callable[[Change], bool]  # Returns whether the value of a change must be erased.
 
 
 @define(eq=False)
 class _Part:
     """Consecutive changes that are read or dropped together."""
 
+    # The changes that are not packed. The last change is never packed, because it marks the part's
+    # end.
     changes: list[Change] = field(factory=list)
-    """The changes that are not packed.
-
-    The last change is never packed, because it marks the part's end.
-    """
     packed: PackedChanges | None = None
     count: int = 0
     byte_size: int = 0
+    # The Forget commands that still have to be applied to the changes in this part.
     forgets: list[_Forget] = field(factory=list)
-    """The Forget commands that still have to be applied to the changes in this part."""
 
     def pack(self) -> None:
         """Pack the changes to save memory. No change may be added afterwards."""
@@ -166,15 +140,11 @@ class WatchBuffer:
     """The newest changes, in order. They are split into small parts, so that no call takes long."""
 
     def __init__(self, revision: int, max_changes: int = MAX_CHANGES, max_bytes: int = MAX_BYTES) -> None:
-        """Begin an empty buffer. The first change comes after ``revision``."""
-        self.start = Position(revision)
-        """The buffer has every change that comes after this position."""
+        """The first change comes after ``revision``."""
+        self.start = Position(revision)  # The buffer has every change that comes after this position.
+        # A cache of encoded events, shared by all watchers. The events contain values, so the cache
+        # is cleared by every Forget, and when the buffer is freed.
         self.encoded = EncodedBatches(int(max_bytes * ENCODED_SHARE))
-        """A cache of encoded events, shared by all watchers.
-
-        The events contain values, so the cache is cleared by every Forget, and when the buffer is
-        freed.
-        """
         self._max_changes = max_changes
         self._max_bytes = max_bytes
         self._parts: list[_Part] = []
@@ -182,11 +152,10 @@ class WatchBuffer:
         self._byte_size = 0
 
     def __len__(self) -> int:
-        """Return the number of changes."""
         return self._count
 
     def add(self, changes: list[Change]) -> None:
-        """Add the next changes, and drop the oldest if there are too many."""
+        """Drops the oldest changes if there are too many."""
         count = len(changes)
         byte_size = byte_size_of(changes)
         if count > 1 and not fits_part(count, byte_size):
@@ -213,9 +182,7 @@ class WatchBuffer:
         self._byte_size -= oldest.byte_size
 
     def forget(self, keys: WatchedKeys, is_forgotten: Callable[[Change], bool]) -> Iterator[None]:
-        """Remove the values of the changes that ``is_forgotten`` selects.
-
-        ``is_forgotten`` must select only changes of ``keys``.
+        """Remove the values that ``is_forgotten`` selects. It must select only changes of ``keys``.
 
         From now on, no reader gets those values. Their memory is freed step by step, as the caller
         runs the returned iterator.
@@ -253,7 +220,6 @@ class WatchBuffer:
 
 
 def fits_part(count: int, byte_size: int) -> bool:
-    """Return whether ``count`` changes of ``byte_size`` bytes fit in one part."""
     return count <= MAX_PART_CHANGES and byte_size <= MAX_PART_BYTES
 
 

@@ -15,18 +15,13 @@ from msgspec.structs import astuple
 
 from minicloud.kv.records import Author, Change, ChangeKind, Record
 
+# Larger values are not packed. Packing copies a value, and the store or the history may still hold
+# the original, so packing a large value would cost memory instead of saving it.
 MAX_VALUE_BYTES = 512
-"""Larger values are not packed.
 
-Packing copies a value, and the store or the history may still hold the original, so packing a large
-value would cost memory instead of saving it.
-"""
+_RecordFields = tuple[bytes, int, int, int, int, int, int, Author | None]  # The fields of Record, in order.
 
-_RecordFields = tuple[bytes, int, int, int, int, int, int, Author | None]
-"""The fields of Record, in order."""
-
-_Row = tuple[int, int, ChangeKind, _RecordFields, int | None]
-"""The fields of Change, in order, without the key."""
+_Row = tuple[int, int, ChangeKind, _RecordFields, int | None]  # The fields of Change, in order, without the key.
 
 _KEYS = msgpack.Decoder(list[str])
 _ROWS = msgpack.Decoder(list[_Row])
@@ -34,16 +29,13 @@ _ROWS = msgpack.Decoder(list[_Row])
 
 @frozen
 class PackedChanges:
-    """A list of changes in packed form.
-
-    The keys are packed separately, so that a reader can check them without unpacking the rest.
-    """
+    """Keys are packed separately, so that a reader can check them without unpacking the rest."""
 
     _keys: bytes
     _rows: bytes
 
     def keys_in_order(self) -> list[str]:
-        """Return the key of each change. This is about twenty times as fast as :meth:`unpack`."""
+        """This is about twenty times as fast as :meth:`unpack`."""
         return _KEYS.decode(self._keys)
 
     def unpack(self) -> list[Change]:
@@ -56,9 +48,7 @@ class PackedChanges:
 
 
 def pack(changes: Sequence[Change]) -> tuple[PackedChanges | None, list[Change]]:
-    """Pack those changes for which packing saves memory.
-
-    Return the packed changes (None if there are none), and the changes that were not packed.
+    """Return the packed changes (None if there are none), and the changes that were not packed.
 
     Only overwrites with small values and without extras are packed. The record of a new key is
     usually still in the store, so a packed copy would only add to the memory.
@@ -82,8 +72,6 @@ def pack(changes: Sequence[Change]) -> tuple[PackedChanges | None, list[Change]]
 
 
 def _encode(items: object) -> bytes:
-    """Encode ``items``, and return a copy of exactly the right size.
-
-    The encoder over-allocates, so its own result can take up to 50 % more memory than needed.
-    """
+    # The result is a copy of exactly the right size. The encoder over-allocates, so its own result
+    # can take up to 50 % more memory than needed.
     return bytes(memoryview(msgpack.encode(items)))
