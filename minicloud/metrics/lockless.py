@@ -16,19 +16,15 @@ from prometheus_client.registry import Collector
 
 
 class Counter(Collector):
-    """A count that only grows."""
-
     def __init__(self, name: str, documentation: str) -> None:
         self._name = name
         self._documentation = documentation
         self._count = 0
 
     def inc(self, amount: int = 1) -> None:
-        """Add to the count."""
         self._count += amount
 
     def collect(self) -> Iterable[Metric]:
-        """Return the count."""
         yield CounterMetricFamily(self._name, self._documentation, value=self._count)
 
 
@@ -43,11 +39,9 @@ class Histogram(Collector):
         self._sum = 0.0
 
     def observe(self, value: float) -> None:
-        """Count a value."""
         self._counts[bisect_left(self._bounds, value)] += 1
         self._sum += value
 
     def collect(self) -> Iterable[Metric]:
-        """Return, for each bound, how many values did not exceed it."""
         buckets = list(zip([*map(str, self._bounds), "+Inf"], accumulate(self._counts), strict=True))
         yield HistogramMetricFamily(self._name, self._documentation, buckets, self._sum)

@@ -24,28 +24,21 @@ from minicloud.node.instruments import Operations
 class _Durations:
     """Durations of the requests with the same method and route."""
 
-    below: list[int]
-    """For each bucket, how many requests took no longer than its upper bound."""
+    below: list[int]  # For each bucket, how many requests took no longer than its upper bound.
     count: int = 0
     sum_s: float = 0.0
 
 
 @define(eq=False)
 class HttpRequests(Collector):
-    """Counts requests by method, route and status, and records how long they took.
-
-    ``route`` is a template such as ``/kv/{key}``, which keeps the number of series small.
-    """
+    """``route`` is a template such as ``/kv/{key}``, which keeps the number of series small."""
 
     buckets_s: Sequence[float]
     _counts: defaultdict[tuple[str, str, str], int] = field(factory=lambda: defaultdict(int))
     _durations: dict[tuple[str, str], _Durations] = field(factory=dict)
 
     def finished(self, method: str, route: str, status: int, seconds: list[float]) -> None:
-        """Count requests with the same method, route and status.
-
-        ``seconds`` has the duration of each.
-        """
+        # Count requests with the same method, route and status. ``seconds`` has the time of each.
         self._counts[method, route, str(status)] += len(seconds)
         durations = self._durations.get((method, route))
         if durations is None:
@@ -58,7 +51,6 @@ class HttpRequests(Collector):
         durations.sum_s += sum(seconds)
 
     def collect(self) -> Iterable[Metric]:
-        """Return the counts and the durations."""
         requests = CounterMetricFamily("http_requests", "HTTP requests served.", labels=("method", "route", "code"))
         for labels, count in self._counts.items():
             requests.add_metric(labels, count)
@@ -83,7 +75,6 @@ class OperationCounters(Collector):
     operations: Operations
 
     def collect(self) -> Iterable[Metric]:
-        """Return one counter for each kind of operation."""
         operations = self.operations
         yield CounterMetricFamily(
             "kv_put_operations", "Writes to keys. A forwarded write is counted on the leader.", value=operations.puts
@@ -98,16 +89,11 @@ class OperationCounters(Collector):
 
 @frozen(eq=False)
 class ConnectionCounters(Collector):
-    """Exports the number of connections to the HTTP port."""
-
     server: Server
 
     def collect(self) -> Iterable[Metric]:
-        """Return how many connections are open, and how many were accepted, shed or refused.
-
-        When the port is at its connection limit, the server either closes an existing connection
-        (sheds it) or closes the new connection (refuses it).
-        """
+        # At its connection limit, the server either closes an existing connection (sheds it) or
+        # closes the new connection (refuses it).
         counters = self.server.counters
         yield GaugeMetricFamily("http_connections", "Open connections.", value=len(self.server.connections))
         yield CounterMetricFamily("http_connections_accepted", "Connections accepted.", value=counters.accepted)
