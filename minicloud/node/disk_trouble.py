@@ -30,18 +30,15 @@ from minicloud.raft.core import Raft
 from minicloud.storage.errors import DiskUnavailable, FolderUnreachable, StorageError
 from minicloud.storage.storage import Storage
 
-DISK_RETRY_S = 1.0
-"""How often a paused node tries its disk again."""
+DISK_RETRY_S = 1.0  # How often a paused node tries its disk again.
 
+# The conditions of a paused node. At most one of them holds.
 _PAUSES = (NodeCondition.DISK_FULL, NodeCondition.FOLDER_UNREACHABLE)
-"""The conditions of a paused node. At most one of them holds."""
 
 _log = Logger()
 
 
 class DiskUser(Protocol):
-    """The methods of ``Driver`` that :class:`DiskTrouble` calls."""
-
     is_running: bool
     raft: Raft
     storage: Storage
@@ -58,8 +55,6 @@ class DiskUser(Protocol):
 
 
 class DiskTrouble:
-    """Pauses, resumes and halts the driver, depending on the state of its disk."""
-
     def __init__(
         self,
         driver: DiskUser,
@@ -67,22 +62,17 @@ class DiskTrouble:
         guard: Callable[[Callable[[], None]], None],
         drain: Callable[[], None],
     ) -> None:
-        """``drain`` repeats the work that failed.
-
-        If the work fails again, ``drain`` calls :meth:`pause`.
-        """
+        """``drain`` repeats the work that failed, and calls :meth:`pause` if it fails again."""
         self._driver = driver
         self._conditions = driver.conditions
         self._reactor = reactor
         self._guard = guard
         self._drain = drain
-        self._retry: IDelayedCall | None = None
-        """The next attempt to use the disk; None unless the node is paused."""
+        self._retry: IDelayedCall | None = None  # The next attempt to use the disk; None unless the node is paused.
 
     # Pausing and retrying
 
     def pause(self, error: DiskUnavailable) -> None:
-        """Pause the node, and try the disk again later."""
         is_unreachable = isinstance(error, FolderUnreachable)
         if is_unreachable:
             problem = f"This node cannot reach its data folder ({error}). It has paused, and will continue when it can."
@@ -119,7 +109,6 @@ class DiskTrouble:
         self._driver.wake()
 
     def stop(self) -> None:
-        """Cancel the next attempt to use the disk."""
         if self._retry is not None and self._retry.active():
             self._retry.cancel()
         self._retry = None
@@ -127,10 +116,7 @@ class DiskTrouble:
     # Halting
 
     def check_folder(self) -> None:
-        """Halt the node if a file of its data folder is lost.
-
-        Pause it if the files cannot be checked.
-        """
+        """Halt the node if a file is lost. Pause it if the files cannot be checked."""
         try:
             self._halt_if_data_is_lost()
         except FolderUnreachable as error:
@@ -138,10 +124,8 @@ class DiskTrouble:
                 self._guard(partial(self.pause, error))
 
     def halt_if_caused_by_lost_data(self, error: Exception) -> bool:
-        """Halt the node if ``error`` is explained by a lost file. Return whether that is the case.
-
-        If so, the process must not exit, because its memory may be the last copy of the data.
-        """
+        # Return whether a lost file explains ``error``. If so, the node halts, and the process must
+        # not exit, because its memory may be the last copy of the data.
         if not (self._driver.is_running and isinstance(error, StorageError)):
             return False
         with suppress(FolderUnreachable):

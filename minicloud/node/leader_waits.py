@@ -10,19 +10,13 @@ from twisted.internet.defer import Deferred
 from minicloud.node.contact import LeaderContact
 from minicloud.node.errors import NodeError, NotLeader, fire
 
+# Limit on the waits that one tick ends. A node that has just been elected must go on sending
+# heartbeats while it responds to thousands of clients.
 MAX_ENDED = 200
-"""Limit on the waits that one tick ends.
-
-A node that has just been elected must go on sending heartbeats while it responds to thousands of
-clients.
-"""
 
 
 class LeaderWaits:
-    """Waits until this node hears from a leader, or leads.
-
-    The waits need no limit, because the HTTP server already limits the number of requests.
-    """
+    """The waits need no limit, because the HTTP server already limits the number of requests."""
 
     def __init__(self, contact: LeaderContact, now: Callable[[], float]) -> None:
         self._contact = contact
@@ -30,7 +24,6 @@ class LeaderWaits:
         self._deadlines_s: dict[Deferred[None], float] = {}
 
     def add(self, timeout_s: float) -> Deferred[None]:
-        """See Node.wait_for_leader."""
         heard: Deferred[None] = Deferred(self._forget)
         self._deadlines_s[heard] = self._now() + timeout_s
         return heard
@@ -47,7 +40,6 @@ class LeaderWaits:
             self._end(heard, None if hears_leader and now < deadline_s else NotLeader(None))
 
     def fail_all(self, error: NodeError) -> None:
-        """Fail all waits."""
         for heard in list(self._deadlines_s):
             self._end(heard, error)
 

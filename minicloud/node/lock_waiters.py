@@ -46,28 +46,20 @@ from minicloud.node.watches import Watch
 from minicloud.raft.role import Role
 from minicloud.wire.commands import check_command
 
+# If the lock is free, the first ticket in its queue is removed after this long without a request.
+# That gives a client enough time to find a new leader. The time runs for all tickets in parallel,
+# so even many dead waiters delay a lock by only about GRACE_S in total.
 GRACE_S = 2.0
-"""If the lock is free, the first ticket in its queue is removed after this long without a request.
 
-That gives a client enough time to find a new leader. The time runs for all tickets in parallel, so
-even many dead waiters delay a lock by only about GRACE_S in total.
-"""
+ABSENCE_S = 60.0  # A ticket that is not blocking a free lock is removed after this long without a request.
 
-ABSENCE_S = 60.0
-"""A ticket that is not blocking a free lock is removed after this long without a request."""
-
+# Time between two checks of all queues. A release need not wait for this check, because each lock's
+# key is watched.
 REVIEW_S = 0.25
-"""Time between two checks of all queues.
 
-A release need not wait for this check, because each lock's key is watched.
-"""
-
+# How long a former leader waits for the outcome of an early Acquire. It then fails the request, so
+# that the client can reach the new leader before GRACE_S is over and its ticket is removed.
 STRANDED_S = GRACE_S / 4
-"""How long a former leader waits for the outcome of an early Acquire.
-
-It then fails the request, so that the client can reach the new leader before GRACE_S is over and
-its ticket is removed.
-"""
 
 
 @define(eq=False)
@@ -78,13 +70,12 @@ class _Acquisition:
     timeout_s: float
     attribution: Attribution
     until_s: float
-    proposed_s: float
-    """When the request's newest Acquire was proposed."""
+    proposed_s: float  # When the request's newest Acquire was proposed.
     done: Deferred[Outcome] = field(init=False)
+    # The timeout of the wait in the queue. None while the request's Acquire is being proposed.
     timer: IDelayedCall | None = None
-    """The timeout of the wait in the queue. None while the request's Acquire is being proposed."""
+    # When the pending Acquire was proposed, if it was proposed early; otherwise None.
     early_since_s: float | None = None
-    """When the pending Acquire was proposed, if it was proposed early; otherwise None."""
 
 
 @define(eq=False)
@@ -100,8 +91,6 @@ class _Contenders:
 
 
 class LockWaiters:
-    """The leader's waiting requests for all locks."""
-
     def __init__(
         self, driver: Driver, submit: Callable[[Command, float, OnOutcome, Attribution], None], reactor: IReactorTime
     ) -> None:
@@ -110,17 +99,13 @@ class LockWaiters:
         self._reactor = reactor
         self._locks: dict[str, _Contenders] = {}
         self._absent_since_s: dict[Waiter, float] = {}
-        self._leaving: set[str] = set()
-        """The keys for which a Leave is under way."""
+        self._leaving: set[str] = set()  # The keys for which a Leave is under way.
         self._reviewed_s = 0.0
+        # The Deletes that release locks that no client knows it holds, and when to propose each.
+        # Such a lock arises if an early Acquire takes it after its request has ended.
         self._pending_releases: dict[Delete, float] = {}
-        """The Deletes that release locks that no client knows it holds, and when to propose each.
-
-        Such a lock arises if an early Acquire takes it after its request has ended.
-        """
 
     def acquire(self, command: Acquire, wait_s: float, timeout_s: float, attribution: Attribution) -> Deferred[Outcome]:
-        """See Node.acquire."""
         check_command(command)
         key = command.key
         store = self._driver.store
@@ -177,10 +162,8 @@ class LockWaiters:
                 self._resume(request)
 
     def proposed(self, command: Command) -> None:
-        """If a newly proposed command releases a lock, propose the first waiter's Acquire early.
-
-        Nothing happens unless that waiter has a request on this node.
-        """
+        # If a newly proposed command releases a lock, and the first waiter has a request on this
+        # node, propose that waiter's Acquire early.
         write = command.command if type(command) is IdempotentRequest else command
         if not self._locks or not isinstance(write, Delete | Leave) or write.key not in self._locks:
             return
@@ -227,16 +210,12 @@ class LockWaiters:
         return [request for request in self._requests() if request.timer is not None]
 
     def fail_all(self, error: NodeError) -> None:
-        """Fail the requests that are waiting in a queue.
-
-        A request whose Acquire is being proposed is left alone. It ends when that proposal gets its
-        outcome.
-        """
+        # A request whose Acquire is being proposed is left alone. It ends when that proposal gets
+        # its outcome.
         for request in self._waiting():
             self._end(request, error)
 
     def leave(self, command: Leave, timeout_s: float, attribution: Attribution) -> Deferred[Outcome]:
-        """See Node.leave."""
         left: Deferred[Outcome] = Deferred()
 
         def applied(outcome: Outcome | NodeError) -> None:
@@ -247,11 +226,8 @@ class LockWaiters:
         return left
 
     def tick(self) -> None:
-        """Remove the tickets that have had no request for too long. Called at each tick.
-
-        If this node no longer leads, fail the requests instead, so that their clients go to the new
-        leader.
-        """
+        # Remove the tickets that have had no request for too long. If this node no longer leads,
+        # fail the requests instead, so that their clients go to the new leader.
         store = self._driver.store
         now = self._reactor.seconds()
         if not (self._locks or store.queues or self._absent_since_s or self._pending_releases):
@@ -311,10 +287,8 @@ class LockWaiters:
 
 
 def _releases(command: Delete | Leave, lock: Record | None) -> bool:
-    """Return whether a command will most likely delete that lock.
-
-    A wrong guess is harmless. It only costs an extra log entry or an extra round trip.
-    """
+    # Return whether a command will most likely delete that lock. A wrong guess only costs an extra
+    # log entry or an extra round trip.
     if lock is None:
         return False
     if isinstance(command, Leave):

@@ -10,8 +10,7 @@ from minicloud.common.throttle import Throttle
 from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
-FAILURES_TO_WARN = 3
-"""A node warns after this many failed elections in a row. One or two are ordinary split votes."""
+FAILURES_TO_WARN = 3  # A node warns after this many failed elections in a row. One or two are ordinary split votes.
 
 _log = Logger(namespace="minicloud.node.incidents.failed_elections")  # Users' log filters know this name.
 

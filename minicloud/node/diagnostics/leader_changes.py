@@ -25,8 +25,7 @@ from minicloud.raft.core import Raft
 from minicloud.raft.messages import Message, TimeoutNow, VoteRequest
 from minicloud.raft.state import Leadership, Transfer
 
-MAX_CHANGES = 10
-"""How many changes a node remembers. They are part of each status, which should stay small."""
+MAX_CHANGES = 10  # How many changes a node remembers. They are part of each status, which should stay small.
 
 _SEEN = {
     "hand_over": "{old_leader} handed over",
@@ -49,12 +48,9 @@ class _Term:
     leader: str
     known_since_s: float
     known_since_tick: int
-    lead: Leadership | None
-    """The leader's state, if this node leads. Consensus drops it when the node steps down."""
-    closed_ticks: dict[str, int] = field(factory=dict)
-    """For each peer, the tick at which one of its links last closed."""
-    disk_transfer: Transfer | None = None
-    """The transfer that this leader has begun because its disk is nearly full."""
+    lead: Leadership | None  # The leader's state, if this node leads. Consensus drops it when the node steps down.
+    closed_ticks: dict[str, int] = field(factory=dict)  # For each peer, the tick at which one of its links last closed.
+    disk_transfer: Transfer | None = None  # The transfer that this leader has begun because its disk is nearly full.
 
     def has_closed_since(self, peer: str, tick: int) -> bool:
         return self.closed_ticks.get(peer, -1) >= tick
@@ -70,8 +66,6 @@ class _Change:
 
 
 class LeaderChanges:
-    """The recent changes of leader, as one node saw them."""
-
     def __init__(
         self,
         *,
@@ -92,19 +86,14 @@ class LeaderChanges:
         self._now = now
         self._absent_s = -math.inf
         self._term: _Term | None = None
-        self._loss: _Change | None = None
-        """The note on the lost leader, until this node has a leader again."""
+        self._loss: _Change | None = None  # The note on the lost leader, until this node has a leader again.
         self._changes: deque[_Change] = deque(maxlen=MAX_CHANGES)
 
     def record_absence(self) -> None:
-        """Record that this node has taken no part in consensus until now.
-
-        The node is starting, or is halted.
-        """
+        # This node has taken no part in consensus until now, because it is starting, or is halted.
         self._absent_s = self._now()
 
     def record_closed_link(self, peer: str) -> None:
-        """Record that a link with that peer has closed."""
         if self._term is not None:
             self._term.closed_ticks[peer] = self._raft.tick_count
 
@@ -123,7 +112,6 @@ class LeaderChanges:
             self._record_leader(raft.leader_id)
 
     def documents(self) -> list[LeaderChangeDocument]:
-        """See RaftStatusDocument.leader_changes."""
         changes = list(self._changes)
         if self._loss is not None and self._loss.document.old_leader == self._raft.node_id:
             changes.append(self._loss)  # unlike a follower, a former leader knows that its term is over
@@ -166,7 +154,6 @@ class LeaderChanges:
             _log.info("this node no longer leads: {reason}", **_log_fields(document))
 
     def _seen(self, term: _Term, message: Message | None) -> str:
-        """See LeaderChangeDocument.saw."""
         if self._conditions.problem(NodeCondition.DISK_FULL):
             return "disk_full"
         if self._conditions.is_halted:
@@ -194,7 +181,6 @@ class LeaderChanges:
         return self._raft.tick_count - tick >= self._timeout_ticks / 2
 
     def _lost_voters(self, term: _Term) -> dict[str, str]:
-        """See LeaderChangeDocument.lost_voters."""
         if term.lead is None:
             return {}
         lost = {}
@@ -217,7 +203,7 @@ class LeaderChanges:
         return (self._raft.tick_count - contact_tick) * TICK_S
 
     def _kind_if_long(self, stall: Stall | None) -> str | None:
-        """See LeaderChangeDocument.stall_kind. A stall can begin just before a heartbeat is due."""
+        """A stall can begin just before a heartbeat is due."""
         if stall is None or stall.length_ms < self._timeout_ms - self._heartbeat_ms:
             return None
         return stall.kind
@@ -239,10 +225,7 @@ class LeaderChanges:
 
 
 def _is_for_disk(term: _Term) -> bool:
-    """Return whether the leader's last transfer was for its disk.
-
-    It may have timed out just now.
-    """
+    # Return whether the leader's last transfer was for its disk. It may have timed out just now.
     if term.lead is None or term.disk_transfer is None:
         return False
     return term.lead.transfer is None or term.lead.transfer is term.disk_transfer

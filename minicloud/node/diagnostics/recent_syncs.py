@@ -5,25 +5,19 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-MAX_SYNCS = 9
-"""Enough to tell a slow disk from one slow sync, and few enough to show a recovery soon."""
+MAX_SYNCS = 9  # Enough to tell a slow disk from one slow sync, and few enough to show a recovery soon.
 
-MAX_AGE_S = 60.0
-"""Older syncs are left out. Otherwise, an idle node would report a slow disk for ever."""
+MAX_AGE_S = 60.0  # Older syncs are left out. Otherwise, an idle node would report a slow disk for ever.
 
 
 class RecentSyncs:
-    """The last syncs of one node."""
-
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._syncs: deque[tuple[float, float]] = deque(maxlen=MAX_SYNCS)
 
     def add(self, took_s: float) -> None:
-        """Record a sync that has just ended."""
         self._syncs.append((self._now(), took_s))
 
     def lengths_ms(self) -> list[float]:
-        """See RaftStatusDocument.recent_syncs_ms."""
         since_s = self._now() - MAX_AGE_S
         return [round(took_s * 1000, 1) for ended_s, took_s in self._syncs if ended_s >= since_s]

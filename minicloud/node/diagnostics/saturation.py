@@ -11,17 +11,14 @@ from minicloud.common.status import PaceDocument
 from minicloud.node.diagnostics.stalls import TimeMeters
 
 WINDOW_SECONDS = 15
-LASTING_SECONDS = 10
-"""A time is reported only if it was reached in LASTING_SECONDS of the last WINDOW_SECONDS.
 
-So a short burst raises no warning.
-"""
+# A time is reported only if it was reached in this many of the last WINDOW_SECONDS, so that a short
+# burst raises no warning.
+LASTING_SECONDS = 10
 
 
 @frozen(kw_only=True)
 class _Second:
-    """What was measured in one second. See PaceDocument."""
-
     number: int
     queue_s: float
     busy_share: float
@@ -62,7 +59,6 @@ class SaturationMeter:
         self._seconds.append(second)
 
     def document(self) -> PaceDocument | None:
-        """See RaftStatusDocument.pace."""
         # A node that is halted or paused adds no seconds, so the newest ones may be old.
         first_number = int(self._now()) - WINDOW_SECONDS
         recent = [second for second in self._seconds if second.number >= first_number]

@@ -23,7 +23,6 @@ class SlowVoteWarning:
         self._warnings = Throttle(now)
 
     def vote_saved(self, took_s: float) -> None:
-        """Log a warning if saving the term and the vote took too long."""
         took_ms = round(took_s * 1000)
         if took_ms >= min(self._timeout_ms) and self._warnings.admits():
             _log.warn(

@@ -15,11 +15,9 @@ from twisted.logger import Logger
 from minicloud.common.status import StallDocument
 from minicloud.common.throttle import Throttle
 
-MAX_STALLS = 10
-"""How many stalls a node remembers. They are part of each status, which should stay small."""
+MAX_STALLS = 10  # How many stalls a node remembers. They are part of each status, which should stay small.
 
-CLEAR_SHARE = 2 / 3
-"""A stall has a kind only if that kind has taken this share of the time."""
+CLEAR_SHARE = 2 / 3  # A stall has a kind only if that kind has taken this share of the time.
 
 _ADVICE = {
     "disk": "it waited for its disk. Move data_dir and any log file to a faster disk, "
@@ -37,26 +35,21 @@ _log = Logger(namespace="minicloud.node.incidents.stalls")  # Users' log filters
 class TimeMeters:
     """The times that the process measures for its node, in seconds."""
 
+    # The total time in file operations, without pauses and waits for the processor.
     disk_s: Callable[[], float] = lambda: 0.0
-    """The total time in file operations, without pauses and waits for the processor."""
-    busy_s: Callable[[], float] = lambda: 0.0
-    """The total processor time of the reactor's thread."""
+    busy_s: Callable[[], float] = lambda: 0.0  # The total processor time of the reactor's thread.
+    # The longest time that work for a client has waited for its turn, since the previous call.
     queue_s: Callable[[], float] = lambda: 0.0
-    """The longest time that work for a client has waited for its turn, since the previous call."""
 
 
 @frozen
 class Stall:
-    """One stall. For ``kind``, see StallDocument."""
-
     kind: str | None
     length_ms: int
     ended_s: float
 
 
 class Stalls:
-    """The recent stalls of one node."""
-
     def __init__(self, election_timeout_s: float, meters: TimeMeters, now: Callable[[], float]) -> None:
         self._shortest_s = election_timeout_s / 2
         self._meters = meters
@@ -103,7 +96,6 @@ class Stalls:
         return [stall for stall in self._stalls if stall.ended_s >= since_s]
 
     def documents(self) -> list[StallDocument]:
-        """See RaftStatusDocument.stalls."""
         return [
             StallDocument(kind=stall.kind, length_ms=stall.length_ms, seconds_ago=round(self._now() - stall.ended_s, 3))
             for stall in self._stalls

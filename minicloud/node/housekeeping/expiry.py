@@ -47,68 +47,46 @@ from minicloud.node.quotas.priority import locked_keys
 from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
-SAMPLE_S = 1.0
-"""Shortest time between two samples of the store's revision, see ``Expiry._samples``."""
+SAMPLE_S = 1.0  # Shortest time between two samples of the store's revision, see ``Expiry._samples``.
 
+# Limit on the changed keys that one tick handles, and separately on the expired keys. The limit
+# keeps a tick within a few milliseconds.
 MAX_KEYS_PER_TICK = 1000
-"""Limit on the changed keys that one tick handles, and separately on the expired keys.
 
-The limit keeps a tick within a few milliseconds.
-"""
-
+# Limit on the changed keys whose timers are not set yet. Above the limit, a tick also handles as
+# many keys as have changed since the previous tick. The backlog then stops growing, and writers
+# slow down.
 MAX_BACKLOG_KEYS = 100_000
-"""Limit on the changed keys whose timers are not set yet.
 
-Above the limit, a tick also handles as many keys as have changed since the previous tick. The
-backlog then stops growing, and writers slow down.
-"""
+RETRY_S = 1.0  # An Expire can fail because this node is overloaded, for example.
 
-RETRY_S = 1.0
-"""Delay before retrying a failed Expire.
-
-An Expire can fail because this node is overloaded, for example.
-"""
-
+# How often a follower rechecks an overdue key. The follower may become the leader before the key is
+# removed, and must then remove the key itself.
 RECHECK_S = 0.25
-"""How often a follower rechecks an overdue key.
 
-The follower may become the leader before the key is removed, and must then remove the key itself.
-"""
-
+# Anything that can have a ttl. Leases and tokens are listed in ``Store.ttl_changes`` under special
+# names, and this module calls those names "keys", too.
 Timed: TypeAlias = Record | Lease | Token | EarlierSecret
-"""Anything that can have a ttl.
-
-Leases and tokens are listed in ``Store.ttl_changes`` under special names, and this module calls
-those names "keys", too.
-"""
 
 _NOT_KEYS = (LEASE_TIMER, TOKEN_TIMER, SECRET_TIMER)
 
 _PRIORITY = "p"
 _BULK = "b"
-_LANES = (_PRIORITY, _BULK)
-"""Each lane is named by one character.
 
-That character begins the sort key of every timer in the lane, see ``_position``.
-"""
+# Each lane is named by one character. That character begins the sort key of every timer in the
+# lane, see ``_position``.
+_LANES = (_PRIORITY, _BULK)
 
 _TIME_DIGITS = 20
 
 
 class _Timer(Struct, frozen=True, gc=False):
-    """Measures the ttl of a key."""
-
-    ttl_revision: int
-    """``Record.ttl_revision``, which changes when the key is renewed."""
-    began_s: float
-    """When the ttl began, in local time (see :mod:`minicloud.node.housekeeping.ttl_time`)."""
-    position: str
-    """The timer's sort key in ``Expiry._queue``, see ``_position``."""
+    ttl_revision: int  # ``Record.ttl_revision``, which changes when the key is renewed.
+    began_s: float  # When the ttl began, in local time (see :mod:`minicloud.node.housekeeping.ttl_time`).
+    position: str  # The timer's sort key in ``Expiry._queue``, see ``_position``.
 
 
 class Expiry:
-    """Tracks when keys and remembered outcomes expire."""
-
     def __init__(
         self,
         raft: Raft,
@@ -120,57 +98,38 @@ class Expiry:
         self._propose = propose
         self._now = now
         self._timers: OrderedRecords[_Timer] = OrderedRecords()
+        # The keys that have a timer, sorted by due time in cluster time, see ``_position``.
         self._queue: OrderedRecords[str] = OrderedRecords()
-        """The keys that have a timer, sorted by due time in cluster time, see ``_position``."""
+        # The keys whose due time is only an estimate. No checkpoint has recorded the start of their
+        # ttl yet. The next checkpoint may move them forward in the queue. So may the loss of the
+        # leader for the keys that a follower has found overdue, which are also listed here.
         self._estimated: dict[str, None] = {}
-        """The keys whose due time is only an estimate.
-
-        No checkpoint has recorded the start of their ttl yet. The next checkpoint may move them
-        forward in the queue. So may the loss of the leader for the keys that a follower has found
-        overdue, which are also listed here.
-        """
+        # The keys that were queued with an estimated due time before the latest checkpoint. Their
+        # due times must be computed again.
         self._outdated: dict[str, None] = {}
-        """The keys that were queued with an estimated due time before the latest checkpoint.
-
-        Their due times must be computed again.
-        """
+        # The locks, leases and tokens from ``Store.ttl_changes`` whose timers are not set yet.
         self._priority_changes: list[str] = []
-        """The locks, leases and tokens from ``Store.ttl_changes`` whose timers are not set yet."""
+        # The list object that ``Store.ttl_changes`` was at the last tick. If it is a different
+        # object now, a snapshot or a restore has replaced the store's content.
         self._seen_changes: list[str] = []
-        """The list object that ``Store.ttl_changes`` was at the last tick.
-
-        If it is a different object now, a snapshot or a restore has replaced the store's content.
-        """
-        self._seen_count = 0
-        """The length of ``_seen_changes`` after the last tick."""
-        self._seen_index = 0
-        """``Store.applied_index`` at the last tick."""
+        self._seen_count = 0  # The length of ``_seen_changes`` after the last tick.
+        self._seen_index = 0  # ``Store.applied_index`` at the last tick.
         self.time = TtlTime(raft, contact, now)
-        self._term = 0
-        """The term in which this node leads; 0 if it does not lead."""
+        self._term = 0  # The term in which this node leads; 0 if it does not lead.
+        # On the leader: (time, revision) pairs that cover the last OUTCOME_S seconds. An outcome
+        # only has a revision, so these pairs are used to find its age.
         self._samples: deque[tuple[float, int]] = deque()
-        """On the leader: (time, revision) pairs that cover the last OUTCOME_S seconds.
-
-        An outcome only has a revision, so these pairs are used to find its age.
-        """
-        self._not_before_s = 0.0
-        """Earliest time for the next Expire. Infinite while an Expire is pending."""
+        self._not_before_s = 0.0  # Earliest time for the next Expire. Infinite while an Expire is pending.
 
     def left_s(self, store: Store, key: str, record: Timed) -> float | None:
-        """Return a key's remaining ttl in seconds, as this node measures it.
-
-        Return None if the key is permanent.
-        """
+        # Return the remaining ttl in seconds, as this node measures it; None for a permanent key.
         if not record.ttl_ms:
             return None
         left_s = self._left_s(store, record, self._began_s(record, self._timers.get(key)))
         return min(max(0.0, left_s), record.ttl_ms / 1000)
 
     def tick(self, store: Store) -> None:
-        """Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due.
-
-        Called at each tick.
-        """
+        # Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due.
         has_ttls = bool(store.ttl_changes or self._priority_changes or self._timers.count)
         seen_index = self._seen_index
         self._seen_index = store.applied_index
@@ -206,7 +165,6 @@ class Expiry:
             self._estimated = {}
 
     def _failed(self, failure: Failure) -> None:
-        """Try again after RETRY_S, if this node still leads."""
         failure.trap(NodeError)
         self._not_before_s = self._now() + RETRY_S
 
@@ -256,10 +214,8 @@ class Expiry:
         return record.ttl_ms / 1000 - age_s
 
     def _review(self, store: Store, key: str, is_priority: bool = False) -> int:
-        """Update or remove a key's timer.
-
-        Return the key's ``ttl_revision`` if the key has expired, otherwise 0.
-        """
+        # Update or remove a key's timer. Return its ``ttl_revision`` if it has expired, otherwise
+        # 0.
         record = store.timed(key)
         timer = self._timers.get(key)
         if timer is not None:
@@ -285,7 +241,6 @@ class Expiry:
         return record.ttl_revision if left_s <= 0 else 0
 
     def _due(self, store: Store) -> list[str]:
-        """Return the queued keys that are due."""
         if not self._queue.count:
             return []
         now_s = self.time.cluster_s(store.clock)
@@ -303,10 +258,7 @@ class Expiry:
     # Outcomes
 
     def _outcomes_through(self, store: Store, now: float) -> int:
-        """Return the revision up to which outcomes can be forgotten.
-
-        Return 0 if no outcome is OUTCOME_S old yet.
-        """
+        # Return the revision up to which outcomes can be forgotten; 0 if none is OUTCOME_S old yet.
         if not store.outcomes:
             return 0
         samples = self._samples

@@ -19,20 +19,13 @@ from minicloud.node.errors import NodeError
 from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
-SILENCE_S = 60.0
-"""How long a restore may go without new keys.
-
-It is then abandoned, to free memory on every node.
-"""
+SILENCE_S = 60.0  # A restore that goes this long without new keys is abandoned, to free memory on every node.
 
 _log = Logger(namespace="minicloud.node.restores")  # Users' log filters know this name.
 
 
 class StalledRestore:
-    """Measures how long the current restore has been stalled.
-
-    Only the leader abandons a restore.
-    """
+    """Only the leader abandons a restore."""
 
     def __init__(
         self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
@@ -40,13 +33,10 @@ class StalledRestore:
         self._raft = raft
         self._propose = propose
         self._now = now
-        self._seen: tuple[int, str, int] | None = None
-        """The term, restore id and key count at the previous tick."""
-        self._since_s = 0.0
-        """When ``_seen`` last changed."""
+        self._seen: tuple[int, str, int] | None = None  # The term, restore id and key count at the previous tick.
+        self._since_s = 0.0  # When ``_seen`` last changed.
 
     def tick(self, store: Store) -> None:
-        """Propose to drop the keys of a stalled restore. One of the node's chores."""
         staged = store.staged
         if staged is None:
             return

@@ -23,18 +23,14 @@ from minicloud.raft.configuration import Configuration
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
 from minicloud.raft.role import Role
 
+# How long a change waits for the previous change to commit, which normally takes milliseconds.
+# Without this wait, if two nodes asked to join at the same moment, one would be rejected.
 CHANGE_TIMEOUT_S = 1.0
-"""How long a change waits for the previous change to commit, which normally takes milliseconds.
-
-Without this wait, if two nodes asked to join at the same moment, one would be rejected.
-"""
 
 
+# Maps the current configuration to the new one, or to None if nothing needs to change. May raise
+# NodeError or ChangePending.
 ConfigurationChange = Callable[[Configuration], Configuration | None]
-"""Maps the current configuration to the new one, or to None if nothing needs to change.
-
-May raise NodeError or ChangePending.
-"""
 
 
 def check_leads(driver: Driver) -> None:
@@ -46,8 +42,6 @@ def check_leads(driver: Driver) -> None:
 
 
 class ConfigurationChanges:
-    """Proposes new configurations on the leader."""
-
     def __init__(self, driver: Driver, reactor: IReactorTime) -> None:
         self._driver = driver
         self._raft = driver.raft
@@ -86,22 +80,17 @@ class ConfigurationChanges:
         return True
 
     def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:
-        """Raise ChangeInProgress if the change cannot wait any longer.
-
-        A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until
-        ``deadline_s``: during a leadership transfer, and while a new leader has not committed its
-        first entry.
-        """
+        # Raises ChangeInProgress. A change normally waits at most CHANGE_TIMEOUT_S. In two cases it
+        # may wait until ``deadline_s``: during a leadership transfer, and while a new leader has
+        # not committed its first entry.
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None
         if self._reactor.seconds() >= (deadline_s if is_new_leader or is_transferring else wait_until_s):
             raise ChangeInProgress
 
     async def _until_committed(self, deadline_s: float) -> None:
-        """Wait until the current configuration is committed.
-
-        Used when an earlier request made the same change.
-        """
+        # Wait until the current configuration is committed. An earlier request made the same
+        # change.
         index = self._raft.log.configuration_index
         term = self._raft.log.term_at(index)
         if term is None or index <= self._raft.last_applied:
@@ -109,10 +98,7 @@ class ConfigurationChanges:
         await self._until_applied(index, term, deadline_s)
 
     async def _until_applied(self, index: int, term: int, deadline_s: float) -> None:
-        """Wait until the entry at ``index`` is applied.
-
-        Raises ProposalLost if its term is not ``term``.
-        """
+        """Raises ProposalLost if the entry that is applied at ``index`` has another term."""
         driver = self._driver
         try:
             time_left_s = deadline_s - self._reactor.seconds()

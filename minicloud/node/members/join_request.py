@@ -6,32 +6,21 @@ from typing import Literal, TypeAlias
 
 from attrs import frozen
 
+# Restricts a join request that a node sends automatically. The request then cannot add a node back
+# that an operator has removed. ``move``: only record new addresses, and only if that data folder is
+# a member. ``replace``: only give a member a new data folder.
 JoinLimit: TypeAlias = Literal["", "move", "replace"]
-"""Restricts a join request that a node sends automatically.
-
-The request then cannot add a node back that an operator has removed.
-
-``move``: only record new addresses, and only if that data folder is a member.
-``replace``: only give a member a new data folder.
-"""
 
 
 @frozen
 class JoinRequest:
-    """A request to add a node to the cluster."""
-
     node_id: str
     raft_addr: str
     http_addr: str
-    voter: bool = True
-    """Whether to make the node a voter once it has caught up."""
-    instance_id: str = ""
-    """Id of the node's data folder; empty if unknown."""
+    voter: bool = True  # Whether to make the node a voter once it has caught up.
+    instance_id: str = ""  # Id of the node's data folder; empty if unknown.
+    # Id of the cluster that the data folder belongs to. Empty if there is none or it is unknown.
     cluster_id: str = ""
-    """Id of the cluster that the data folder belongs to.
-
-    Empty if there is none or it is unknown.
-    """
     only: JoinLimit = ""
 
     @property

@@ -39,11 +39,10 @@ class Moves:
         self._node_id = node_id
         self._driver = driver
         self._own_addresses = own_addresses
+        # Nodes whose actual addresses may differ from those in the committed configuration.
         self._unchecked: dict[str, None] = {node_id: None}
-        """Nodes whose actual addresses may differ from those in the committed configuration."""
 
     def link_up(self, node_id: str) -> None:
-        """Record that a peer has a new link."""
         self._unchecked[node_id] = None
         member = self._driver.raft.configuration.get(node_id)
         if member is not None and self._runs_at(member) == member.raft_addr:
@@ -72,10 +71,7 @@ class Moves:
         return process.addresses if process is not None and process.reached_at else None
 
     def dial_requested_address(self, request: JoinRequest) -> None:
-        """Also dial a member at the address in its join request, if we have no link to that member.
-
-        See MemberLinks.peer_moved.
-        """
+        # Also dial a member at the address in its join request, if we have no link to that member.
         driver = self._driver
         member = driver.raft.configuration.get(request.node_id)
         if member is None or not request.instance_id or member.instance_id not in ("", request.instance_id):
@@ -85,11 +81,8 @@ class Moves:
             driver.links.peer_moved(member, request.raft_addr)
 
     def check_move(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
-        """Raise ChangeRejected if the request comes from a clone, or its address is taken.
-
-        Also raise ChangeRejected for a move to an address at which the leader has not reached the
-        member yet.
-        """
+        # Raise ChangeRejected if the request comes from a clone, if its address is taken, or if the
+        # leader has not reached the member at that address yet.
         if self._is_from_clone(present, request):
             self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(
@@ -116,7 +109,6 @@ class Moves:
         return self._runs_at(present) == present.raft_addr and request.raft_addr != present.raft_addr
 
     def announces_listed_addresses(self, member: Member) -> bool:
-        """See Node.announces_listed_addresses."""
         return self._announced_addresses(member) == member.addresses
 
     def _announced_addresses(self, member: Member) -> tuple[str, str] | None:

@@ -14,7 +14,6 @@ from minicloud.raft.role import Role
 
 
 async def transfer_leadership(driver: Driver, reactor: IReactorTime, node_id: str | None, deadline_s: float) -> None:
-    """See Node.transfer."""
     raft = driver.raft
     check_leads(driver)
     if node_id is not None and raft.log.configuration.get(node_id) is None:

@@ -28,15 +28,12 @@ from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, OnOutcome, ShareTaken
 from minicloud.node.quotas.store_limit import StoreLimits
 
-OPEN_SHARE = 0.9
-"""Share of a capacity that any token may fill."""
+OPEN_SHARE = 0.9  # Share of a capacity that any token may fill.
 
 
 def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
-    """Return whether a token that already holds ``held`` must be refused more.
-
-    ``used`` is what all tokens hold together. ``reserve`` is additional capacity beyond ``limit``.
-    """
+    # Return whether a token that already holds ``held`` must be refused more. ``used`` is what all
+    # tokens hold together. ``reserve`` is additional capacity beyond ``limit``.
     free = limit + reserve - used
     return used >= OPEN_SHARE * limit and held >= max(1, free)
 
@@ -51,11 +48,8 @@ class FairShare:
         self._asked_waiters: Counter[int] = Counter()
 
     def admit(self, command: Command, on_outcome: OnOutcome) -> OnOutcome | ShareTaken:
-        """Check a command against its token's share.
-
-        Return ShareTaken if the command must not be proposed. Otherwise, return the callback to
-        propose it with, in place of ``on_outcome``.
-        """
+        # Return ShareTaken if the command must not be proposed. Otherwise, return the callback to
+        # propose it with, in place of ``on_outcome``.
         store = self._store()
         if isinstance(command, IdempotentRequest):
             if store.outcomes.get(command.id) is not None:
@@ -97,10 +91,8 @@ def _may_join_queue(store: Store, command: Acquire) -> bool:
 
 
 def _counted(asked: Counter[int], owner: int, on_outcome: OnOutcome) -> OnOutcome:
-    """Count a pending command of that owner.
-
-    Return a callback that removes the command from the count, and then calls ``on_outcome``.
-    """
+    # Count a pending command of that owner. Return a callback that removes the command from the
+    # count, and then calls ``on_outcome``.
     asked[owner] += 1
     return partial(_applied, asked, owner, on_outcome)
 

@@ -1,6 +1,4 @@
-"""Decides when a node takes a *clean-up*.
-
-A clean-up is an extra snapshot that removes the whole old log from disk.
+"""Decides when a node takes a *clean-up*: an extra snapshot that removes the whole old log.
 
 A clean-up follows when the disk is filling up, when the store has shrunk, after a burst of writes,
 when the log is damaged, and after a Forget, which is the command that erases old values for good.
@@ -18,37 +16,29 @@ from minicloud.node.quotas.disk_budget import DiskBudget, snapshot_bytes_of
 from minicloud.raft.core import Raft
 from minicloud.storage.storage import Storage
 
+# A clean-up is due when the store has shrunk by that share of its size, and by this many bytes.
+# Deletes hardly grow the log, so without this rule an idle node would never free the disk space.
 SHRINKAGE_SHARE = 1 / 4
 MIN_SHRINKAGE_BYTES = 4 * 1024 * 1024
-"""A clean-up is due when the store has shrunk by that share of its size, and by this many bytes.
 
-Deletes hardly grow the log, so without this rule an idle node would never free the disk space.
-"""
+SETTLE_S = 2.0  # After the store has shrunk, the snapshot waits this long, in case more deletes follow.
 
-SETTLE_S = 2.0
-"""After the store has shrunk, the snapshot waits this long, in case more deletes follow."""
-
+# After a Forget, a node waits this long before it clears its disk, and again between two attempts.
+# The delay gives followers time to fetch the entries, and lets several Forgets share one snapshot.
 FORGET_S = 5.0
-"""After a Forget, a node waits this long before it clears its disk, and again between two attempts.
 
-The delay gives followers time to fetch the entries, and lets several Forgets share one snapshot.
-"""
-
-REPAIR_S = 1.0
-"""Time between two attempts to get rid of a damaged segment."""
+REPAIR_S = 1.0  # Time between two attempts to get rid of a damaged segment.
 
 
 class _Phase(Enum):
     """How far a clean-up has got. It goes through the phases in this order."""
 
     IDLE = auto()
+    # The log has begun a new segment, and the store must still apply the entries of the old ones.
+    # Otherwise the snapshot would not cover them, and one such entry keeps its whole segment on
+    # disk.
     APPLYING = auto()
-    """The log has begun a new segment, and the store must still apply the entries of the old ones.
-
-    Otherwise the snapshot would not cover them, and one such entry keeps its whole segment on disk.
-    """
-    WRITING = auto()
-    """The snapshot is being written."""
+    WRITING = auto()  # The snapshot is being written.
 
 
 class CleanUps:
@@ -62,29 +52,21 @@ class CleanUps:
         self._budget = budget
         self._guard = guard
         self._phase = _Phase.IDLE
+        # Whether a clean-up is to follow. A request may also arrive while a snapshot is written.
         self._is_requested = False
-        """Whether a clean-up is to follow.
-
-        A request may also arrive while a snapshot is written.
-        """
-        self._segment_end = 0
-        """In the phase APPLYING, the index of the last entry in the old segments."""
+        self._segment_end = 0  # In the phase APPLYING, the index of the last entry in the old segments.
+        # The store's largest size since it last shrank enough for a clean-up. The size is
+        # ``snapshot_bytes_of(store)``.
         self._largest_bytes = storage.snapshot_bytes
-        """The store's largest size since it last shrank enough for a clean-up.
-
-        The size is ``snapshot_bytes_of(store)``.
-        """
+        # Since when the store has been much smaller than ``_largest_bytes``, if it is.
         self._shrunk_since_s: float | None = None
-        """Since when the store has been much smaller than ``_largest_bytes``, if it is."""
+        # When to next try to remove forgotten values from the disk, if there are any.
         self._clear_forgotten_at_s: float | None = None
-        """When to next try to remove forgotten values from the disk, if there are any."""
-        self._repair_at_s = 0.0
-        """When the next attempt to get rid of a damaged segment may begin."""
+        self._repair_at_s = 0.0  # When the next attempt to get rid of a damaged segment may begin.
 
     # The phases
 
     def request(self) -> None:
-        """Ask for a clean-up as soon as possible."""
         self._is_requested = True
 
     def prepare(self, store: Store) -> None:
@@ -148,10 +130,8 @@ class CleanUps:
                 self.request()
 
     def clear_forgotten(self, index: int, now: float) -> None:
-        """Keep cleaning up until no file has data from before the Forget at ``index``.
-
-        The progress is read from the files themselves, so the work continues after a restart.
-        """
+        # Keep cleaning up until no file has data from before the Forget at ``index``. The progress
+        # is read from the files themselves, so the work continues after a restart.
         if not self._storage.may_hold_up_to(index):
             self._clear_forgotten_at_s = None
         elif self._clear_forgotten_at_s is None:

@@ -28,43 +28,31 @@ from __future__ import annotations
 
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
 
-SAMPLE_S = 1.0
-"""How often the growth of the cost is sampled."""
+SAMPLE_S = 1.0  # How often the growth of the cost is sampled.
 
+# If the cost grows faster than this, the node is in a burst. That is about 250 small writes a
+# second.
 BURST_BYTES_PER_S = 64 * 1024
-"""If the cost grows faster than this, the node is in a burst.
 
-That is about 250 small writes a second.
-"""
-
+# A burst is over when the cost has grown slowly for this long. The pauses between the parts of a
+# long import are shorter.
 QUIET_S = 5.0
-"""A burst is over when the cost has grown slowly for this long.
-
-The pauses between the parts of a long import are shorter.
-"""
 
 
 class ReplayCost:
-    """Tracks the replay cost of the entries that a node applies.
-
-    That includes the entries that the node replays from its log when it starts.
-    """
+    """Tracks the replay cost of all entries that a node applies, even those of a replay."""
 
     def __init__(self, log: RaftLog, applied_index: int, now: float) -> None:
         self._log = log
+        # The *extra cost* of all entries so far. That is what they cost beyond their size, because
+        # they change several keys.
         self._extra_bytes = 0
-        """The *extra cost* of all entries so far.
-
-        That is what they cost beyond their size, because they change several keys.
-        """
-        self._covered_extra_bytes = 0
-        """The part of ``_extra_bytes`` that a snapshot covers."""
+        self._covered_extra_bytes = 0  # The part of ``_extra_bytes`` that a snapshot covers.
         self._sampled_at = now
         self._sampled_index = applied_index
         self._sampled_extra_bytes = 0
         self._busy_at = now
-        self._burst_bytes = 0
-        """The part of the current burst's cost that no snapshot covers."""
+        self._burst_bytes = 0  # The part of the current burst's cost that no snapshot covers.
 
     @property
     def extra_bytes(self) -> int:
@@ -73,14 +61,10 @@ class ReplayCost:
 
     @property
     def extra_keys(self) -> int:
-        """The number of additional keys since the last snapshot, see :meth:`add_keys`."""
         return self.extra_bytes // ENTRY_OVERHEAD_BYTES
 
     def add_keys(self, count: int) -> None:
-        """Add the cost of ``count`` additional keys.
-
-        An entry that changes 100 keys has 99 of them.
-        """
+        """``count`` is the number of additional keys: 99 for an entry that changes 100 keys."""
         self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
 
     def cover(self, applied_index: int) -> None:

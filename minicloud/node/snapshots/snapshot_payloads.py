@@ -1,7 +1,4 @@
-"""Turns a store into the payloads of a snapshot, and back.
-
-:mod:`minicloud.wire.snapshots` encodes them.
-"""
+"""Turns a store into the payloads of a snapshot (see ``wire.snapshots``), and back."""
 
 from __future__ import annotations
 
@@ -38,8 +35,6 @@ from minicloud.wire.snapshots import (
 def payloads_of(view: FrozenView) -> Iterator[bytes]:
     """Yield the payloads that follow a snapshot's header. Each takes about a millisecond to encode.
 
-    ``view`` is the store's content at the moment of the snapshot.
-
     Only a snapshot finds out which starts of the TTL clock no key uses. So this function also drops
     those starts from the store's own clock.
     """
@@ -70,8 +65,6 @@ def payloads_of(view: FrozenView) -> Iterator[bytes]:
 
 
 class RestoredStore:
-    """Builds a store from the payloads of a snapshot, one by one."""
-
     def __init__(self) -> None:
         self._builder = StoreBuilder()
         self._items = 0
@@ -81,7 +74,7 @@ class RestoredStore:
         self._footer: SnapshotFooter | None = None
 
     def add(self, payload: bytes) -> None:
-        """Add the next payload. Raises ValueError if it is invalid."""
+        """Raises ValueError if the payload is invalid."""
         part = decode_snapshot_payload(payload)
         if isinstance(part, SnapshotItems):
             self._builder.add(part.records)
@@ -108,11 +101,10 @@ class RestoredStore:
             raise WireError("snapshot payload: a second header")
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free the memory, a little at each step."""
         return self._builder.free_in_steps()
 
     def finish(self, applied_index: int) -> Store:
-        """Return the store. Raises ValueError if the snapshot is incomplete."""
+        """Raises ValueError if the snapshot is incomplete."""
         key_histories = self._builder.history.key_count
         found = SnapshotFooter(
             self._items, self._outcomes, self._staged, others=self._others, key_histories=key_histories
@@ -123,14 +115,10 @@ class RestoredStore:
 
 
 def load_newest(storage: Storage) -> Store:
-    """Load the store from the newest snapshot on disk.
+    """Return the store of the newest snapshot, or an empty store if there is none. This blocks.
 
-    Return an empty store if there is no snapshot. This call blocks.
-
-    Raises:
-        Damaged: the snapshot is damaged.
-        DiskUnavailable: too many files are open, or the file may not be read.
-        StorageFailed: the disk could not be read.
+    Raises Damaged, StorageFailed, or DiskUnavailable if too many files are open or the file may not
+    be read.
     """
     source = storage.open_snapshot()
     if source is None:

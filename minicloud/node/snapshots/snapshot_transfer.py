@@ -30,29 +30,21 @@ from minicloud.storage.snapshots import SnapshotSource
 from minicloud.storage.storage import Storage
 from minicloud.wire.limits import MAX_CHUNK_BYTES
 
+# How long to wait for a response before resending a chunk. Also how often to ask whether the
+# follower has installed the snapshot.
 RESEND_S = 1.0
-"""How long to wait for a response before resending a chunk.
 
-Also how often to ask whether the follower has installed the snapshot.
-"""
-
+# How long to wait for a response before giving up a transfer. Consensus then probes the follower
+# again.
 RESPONSE_TIMEOUT_S = 10.0
-"""How long to wait for a response before giving up a transfer.
 
-Consensus then probes the follower again.
-"""
-
+# Limit on the unconfirmed chunks for one follower. In base64, they take 8 MiB, which is also the
+# limit on the entries in flight to a follower.
 MAX_CHUNKS_IN_FLIGHT = 24
-"""Limit on the unconfirmed chunks for one follower.
 
-In base64, they take 8 MiB, which is also the limit on the entries in flight to a follower.
-"""
-
+# How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's
+# RESPONSE_TIMEOUT_S.
 SILENCE_S = 12.0
-"""How long an incomplete snapshot is kept without a new chunk.
-
-Slightly longer than the sender's RESPONSE_TIMEOUT_S.
-"""
 
 
 _log = Logger(namespace="minicloud.node.snapshot_transfer")  # Users' log filters know this name.
@@ -63,31 +55,22 @@ class _OutgoingTransfer:
     source: SnapshotSource
     heard_s: float
     sent_s: float = 0.0
-    offset: int = 0
-    """The follower has everything before this offset."""
-    sent_offset: int = 0
-    """Where the next chunk begins."""
+    offset: int = 0  # The follower has everything before this offset.
+    sent_offset: int = 0  # Where the next chunk begins.
+    # How many chunks may be in flight. The window starts small, and grows by one for each chunk
+    # that the follower stores. That way, the leader never has to read many chunks from disk at
+    # once.
     window: int = 0
-    """How many chunks may be in flight.
-
-    The window starts small, and grows by one for each chunk that the follower stores. That way, the
-    leader never has to read many chunks from disk at once.
-    """
-    is_retry_due: bool = True
-    """Whether to send the chunk at ``offset`` again, even if chunks are in flight."""
+    is_retry_due: bool = True  # Whether to send the chunk at ``offset`` again, even if chunks are in flight.
 
     @property
     def is_due(self) -> bool:
-        """Whether to send a chunk now."""
         end = min(self.source.total_bytes, self.offset + self.window * MAX_CHUNK_BYTES)
         return self.is_retry_due or self.sent_offset < end
 
     def chunk(self, term: int) -> InstallSnapshot:
-        """Return the next chunk. Raises Damaged.
-
-        Once the follower has the whole snapshot, we resend the last byte to ask whether it has
-        installed the snapshot.
-        """
+        # Raises Damaged. Once the follower has the whole snapshot, we resend the last byte to ask
+        # whether it has installed the snapshot.
         total = self.source.total_bytes
         if self.is_retry_due:
             self.sent_offset = min(self.offset, total - 1)
@@ -114,10 +97,7 @@ class SnapshotSender:
         self._transfers: dict[str, _OutgoingTransfer] = {}
 
     def start(self, peer: str) -> None:
-        """Start sending the newest snapshot to a follower.
-
-        If the file cannot be opened, consensus retries later.
-        """
+        """Send the newest snapshot. If the file cannot be opened, consensus retries later."""
         self._drop(peer)
         try:
             source = self._storage.open_snapshot()
@@ -130,7 +110,6 @@ class SnapshotSender:
         self._transfers[peer] = _OutgoingTransfer(source, self._now())
 
     def replied(self, peer: str, reply: InstallSnapshotReply) -> None:
-        """Record how much of the snapshot the follower has."""
         transfer = self._transfers.get(peer)
         if transfer is None or reply.snapshot_index != transfer.source.meta.index:
             return
@@ -152,10 +131,7 @@ class SnapshotSender:
         transfer.sent_offset = max(transfer.sent_offset, transfer.offset)
 
     def still_arriving(self, peer: str) -> None:
-        """Record that the follower is still receiving the current chunk.
-
-        This restarts both timeouts, so the chunk is not resent yet.
-        """
+        """Restart both timeouts, so that a chunk that is still arriving is not resent."""
         transfer = self._transfers.get(peer)
         if transfer is not None:
             transfer.heard_s = self._now()
@@ -182,7 +158,6 @@ class SnapshotSender:
         return newest is not None and newest.index > transfer.source.meta.index
 
     def link_lost(self, peer: str) -> None:
-        """Give up the transfer to that peer."""
         if peer in self._transfers:
             self._fail(peer)
 
@@ -208,7 +183,6 @@ class SnapshotSender:
             network.send(peer, chunk)
 
     def stop(self) -> None:
-        """Give up all transfers."""
         for peer in list(self._transfers):
             self._drop(peer)
 
@@ -236,21 +210,14 @@ class SnapshotSender:
 
 @define(eq=False)
 class _IncomingTransfer:
-    """A snapshot that this node is receiving."""
-
     sender: str
     incoming: IncomingSnapshot
-    heard_s: float = 0.0
-    """When the last chunk arrived."""
+    heard_s: float = 0.0  # When the last chunk arrived.
     restored: RestoredStore = field(factory=RestoredStore)
-    store: Store | None = None
-    """The new store, once the snapshot is complete."""
+    store: Store | None = None  # The new store, once the snapshot is complete.
 
     def is_of(self, chunk: ReceivedChunk) -> bool:
-        """Return whether the chunk belongs to this transfer.
-
-        The sender must match, because snapshot files differ between nodes.
-        """
+        """The sender must match, because snapshot files differ between nodes."""
         message = chunk.message
         return (self.sender, self.incoming.meta, self.incoming.total_bytes) == (
             chunk.sender,
@@ -280,7 +247,6 @@ class SnapshotReceiver:
         self._announcement: IDelayedCall | None = None
 
     def take(self, chunk: ReceivedChunk) -> InstallSnapshotReply:
-        """Store a chunk and return the response."""
         message = chunk.message
         try:
             next_offset = self._store(chunk)
@@ -320,10 +286,8 @@ class SnapshotReceiver:
         self._wake()
 
     def install(self, meta: SnapshotMeta) -> Store | None:
-        """Replace the log on disk with the received snapshot. The snapshot is durable on return.
-
-        Returns the new store, or None if this node already has that snapshot or a newer one.
-        """
+        # Durably replace the log on disk with the received snapshot. Return the new store, or None
+        # if this node already has that snapshot or a newer one.
         transfer = self._transfer
         assert transfer is not None and transfer.incoming.meta == meta, "this snapshot was not received"
         is_installed = self._storage.install_snapshot(transfer.incoming)
@@ -340,10 +304,7 @@ class SnapshotReceiver:
         )
 
     def review(self, applied_index: int) -> None:
-        """Give up the transfer if it is no longer needed, or has stalled.
-
-        That is, if this node no longer needs the snapshot, or the sender has stopped sending.
-        """
+        # Give up the transfer if this node no longer needs the snapshot, or the sender has stopped.
         transfer = self._transfer
         if transfer is None:
             return
@@ -355,7 +316,6 @@ class SnapshotReceiver:
             self.stop()
 
     def stop(self) -> None:
-        """Give up the transfer under way."""
         if self._announcement is not None and self._announcement.active():
             self._announcement.cancel()
         transfer = self._transfer

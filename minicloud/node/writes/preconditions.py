@@ -17,30 +17,26 @@ from attrs import define, field, frozen
 
 from minicloud.node.errors import CheckFailed
 
-MAX_ROUND_KEYS = 20_000
-"""A round begins no further check once it has handled this many keys, which takes about 20 ms."""
+MAX_ROUND_KEYS = 20_000  # A round begins no further check once it has handled this many keys, which takes about 20 ms.
 
 
 @frozen
 class LeaderPrecondition:
     """The condition of one command. Unlike ``kv.commands.Precondition``, it is not logged."""
 
+    # Returns None if the condition holds in the store. It may be called more than once.
     run: Callable[[], CheckFailed | None]
-    """Returns None if the condition holds in the store. It may be called more than once."""
     read_keys: Collection[str]
-    """The keys on which the condition depends."""
     written_keys: Collection[str]
-    """The keys that the command may change."""
-    covers_all_keys: bool = False
-    """Whether the condition depends on every key, and the command may change every key."""
+    covers_all_keys: bool = False  # Whether the condition depends on every key, and the command may change every key.
 
 
 @define
 class CheckRound:
     """Decides which checks can run in one turn, so that their commands share a commit."""
 
+    # The keys that the round's commands may change. The store does not show these changes yet.
     _written_keys: set[str] = field(factory=set)
-    """The keys that the round's commands may change. The store does not show these changes yet."""
     _key_count: int = 0
 
     def admit(self, check: LeaderPrecondition) -> bool:

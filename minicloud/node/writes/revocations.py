@@ -66,10 +66,9 @@ class Revocations:
     def __init__(self, raft: Raft, store: Callable[[], Store]) -> None:
         self._raft = raft
         self._store = store
+        # For the name of a token, the index of the last entry that may restrict that token.
         self._indexes: dict[str, int] = {}
-        """For the name of a token, the index of the last entry that may restrict that token."""
-        self._searched_term: int | None = None
-        """The term for which ``_indexes`` is complete."""
+        self._searched_term: int | None = None  # The term for which ``_indexes`` is complete.
 
     def expect_removal(self) -> None:
         """Note that a removal is about to be appended, so that the log is searched again."""
