@@ -23,28 +23,19 @@ from minicloud.parsing.text import BadInput, decode
 
 
 class ImportedKey(msgspec.Struct, frozen=True, gc=False):
-    """A key to be stored."""
-
     key: str
     value: bytes
-    ttl_ms: int = 0
-    """The time to live in milliseconds, or 0 for a permanent key."""
+    ttl_ms: int = 0  # 0 for a permanent key
     flags: int = 0
+    # An import skips locks, because the holder would not know of the imported lock, and would never
+    # release it.
     is_lock: bool = False
-    """Whether the key is a lock.
-
-    An import skips locks, because the holder would not know of the imported lock, and would never
-    release it.
-    """
-    has_etcd_lease: bool = False
-    """Whether the key expires in etcd, whose export does not say when."""
+    has_etcd_lease: bool = False  # Whether the key expires in etcd, whose export does not say when.
 
 
+# Lines up to this length go to the slow parser unchecked. It needs at most a few milliseconds for
+# them.
 _SHORT_LINE_BYTES = 64 * 1024
-"""Lines up to this length go to the slow parser unchecked.
-
-It needs at most a few milliseconds for such a line.
-"""
 
 _FIELDS = ("key", "value", "value_base64", "expires_in", "ttl")
 _RARE_FIELDS = ("flags", "lock")
@@ -73,7 +64,7 @@ _decode = msgspec.json.Decoder(_KeyLine).decode
 
 
 def from_line(text: bytes) -> ImportedKey:
-    """Return the entry in a line of JSON. Raises BadInput."""
+    """Raises BadInput."""
     try:
         line = _decode(text)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -99,11 +90,9 @@ def _from_unusual_line(text: bytes) -> ImportedKey:
 
 
 def _is_flat(text: bytes) -> bool:
-    """Return whether a line is an object with only a few fields, none of them a list or an object.
-
-    The quotes are counted before the line is decoded. Decoding merges repeated fields, so it would
-    not reveal a line that repeats one field very many times.
-    """
+    # Return whether a line is an object with only a few fields, none of them a list or an object.
+    # The quotes are counted before the line is decoded. Decoding merges repeated fields, so it
+    # would not reveal a line that repeats one field very many times.
     max_fields = len(_FIELDS + _RARE_FIELDS + _IGNORED_FIELDS)
     max_quotes = 4 * max_fields  # two for a name, and two for a value
     if text.count(b'"') > max_quotes:
@@ -119,7 +108,7 @@ def _is_flat(text: bytes) -> bool:
 
 
 def from_object(found: Any) -> ImportedKey:
-    """Return the entry in a parsed object. Raises BadInput."""
+    """Raises BadInput."""
     if not isinstance(found, dict):
         raise BadInput(f'expected an object such as {{"key": "a", "value": "1"}}, not {describe(found)}')
     fields = {name.lower(): value for name, value in found.items()}  # PowerShell's objects have Key and Value.
@@ -144,7 +133,7 @@ def from_object(found: Any) -> ImportedKey:
 
 
 def flags_of(value: Any) -> int:
-    """Parse the value of the field ``flags``. Raises BadInput."""
+    """Raises BadInput."""
     text = _text("flags", value) or "0"
     if not re.fullmatch("[0-9]{1,20}", text) or int(text) > MAX_FLAGS:
         raise BadInput(f"flags: expected a number from 0 to {MAX_FLAGS}, not {describe(value)}")
@@ -170,7 +159,6 @@ def _entry(key: str, text: str | None, raw: bytes | None, ttl: str | None) -> Im
 
 
 def check_key(key: str) -> None:
-    """Raise BadInput for an invalid key."""
     if problem := key_problem(to_bytes(key)):
         # An editor may not show a control character, so show such a key with its escapes.
         raise BadInput(problem if key.isprintable() else f"{problem}: {key[:60]!r}")
@@ -185,10 +173,7 @@ def to_bytes(text: str) -> bytes:
 
 
 def from_base64(name: str, text: Any) -> bytes:
-    """Decode the base64 text of the field ``name``. Raises BadInput.
-
-    The text may contain line breaks, because the program ``base64`` writes them.
-    """
+    """The text may have line breaks, as the program ``base64`` writes them. Raises BadInput."""
     if not isinstance(text, str):
         raise BadInput(f"{name}: expected base64" + (" as text, without !!binary" if isinstance(text, bytes) else ""))
     try:

@@ -17,10 +17,7 @@ from minicloud.parsing.text import BadInput
 
 
 def flat_settings(document: dict[str, Any], max_value_bytes: int) -> Iterator[tuple[str, bytes]]:
-    """Yield a key for each value.
-
-    The names of nested objects are joined by slashes. Raises BadInput.
-    """
+    """The names of nested objects are joined by slashes. Raises BadInput."""
     seen: set[str] = set()
     for key, value in _flatten(document, ""):
         if key in seen:
@@ -46,10 +43,7 @@ def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:
 
 
 def _stored_value(value: Any, max_value_bytes: int) -> bytes:
-    """Return the bytes to store for a setting. Raises BadInput.
-
-    Text is stored as it is, null becomes an empty value, and a list is stored as JSON.
-    """
+    """Text is stored as it is, null as an empty value, and a list as JSON. Raises BadInput."""
     if value is None:
         return b""
     if isinstance(value, bytes):

@@ -14,8 +14,7 @@ from itertools import filterfalse, islice
 
 import yaml
 
-_MAX_YAML_DEPTH = 1000
-"""Counting stops at this depth, because libyaml gets slow there. The parser refuses such a text."""
+_MAX_YAML_DEPTH = 1000  # Counting stops at this depth, because libyaml gets slow there. The parser refuses such a text.
 
 # Each pattern captures the characters that announce a value. It also matches strings and comments,
 # so that the characters inside them are skipped.
@@ -41,27 +40,24 @@ _ENV_VALUE = re.compile(
     r"""^[ \t]*+(?:export[ \t]++)?[\w./-]++[ \t]*+(=)[ \t]*+(?:'[^']*+'|"(?:[^"\\]++|\\[\s\S])*+")?""", re.MULTILINE
 )
 
+# Matches one property of a ``.properties`` file, with the lines that continue it.
 PROPERTY = re.compile(r"^[ \t\f]*+(?![#!]|\\\n)(?:[^\\\n]++|\\[\s\S])++", re.MULTILINE)
-"""Matches one property of a ``.properties`` file, with the lines that continue it."""
 
 
 def json_exceeds(text: str, limit: int) -> bool:
-    """Return whether JSON has more than ``limit`` values. Lists and objects count, too."""
+    """Lists and objects count as values, too."""
     return _exceeds(text, limit, _JSON_VALUE, ",[{")
 
 
 def toml_exceeds(text: str, limit: int) -> bool:
-    """Return whether TOML has more than ``limit`` values."""
     return _exceeds(text, limit, _TOML_VALUE, ",[=")
 
 
 def env_exceeds(text: str, limit: int) -> bool:
-    """Return whether a ``.env`` file has more than ``limit`` assignments."""
     return _exceeds(text, limit, _ENV_VALUE, "=")
 
 
 def properties_exceed(text: str, limit: int) -> bool:
-    """Return whether a ``.properties`` file has more than ``limit`` properties."""
     return _is_longer(PROPERTY.finditer(text), limit)
 
 
@@ -80,8 +76,7 @@ def yaml_exceeds(text: str, limit: int) -> bool:
 
 def _yaml_values(text: str) -> Iterator[yaml.Event]:
     """Yield an event for each value, but not for the names in a mapping."""
-    expected = ["item"]
-    """What comes next in each open list or mapping."""
+    expected = ["item"]  # What comes next in each open list or mapping.
     following = {"item": "item", "name": "value", "value": "name"}
     for event in yaml.parse(text, yaml.CSafeLoader):
         if isinstance(event, yaml.CollectionEndEvent):
@@ -97,10 +92,8 @@ def _yaml_values(text: str) -> Iterator[yaml.Event]:
 
 
 def yaml_setting_lengths(text: str, document: int, prefix: str) -> Iterator[int]:
-    """Yield the least length of each setting whose key begins with ``prefix``.
-
-    ``document`` counts the non-empty documents from 1. The result ends early at a syntax error.
-    """
+    # Yield the least length of each setting whose key begins with ``prefix``. ``document`` counts
+    # the non-empty documents from 1. The result ends early at a syntax error.
     events = yaml.parse(text, yaml.CSafeLoader)
     nodes = (event for event in events if isinstance(event, yaml.NodeEvent | yaml.CollectionEndEvent))
     with suppress(yaml.YAMLError, ValueError, OverflowError, RecursionError):
@@ -130,7 +123,6 @@ def _lengths_in_mapping(events: Iterator[yaml.Event], prefix: str) -> Iterator[i
 
 
 def _skip_children(parent: yaml.Event, events: Iterator[yaml.Event]) -> None:
-    """If ``parent`` begins a list or a mapping, consume the events up to its end."""
     if isinstance(parent, yaml.CollectionStartEvent):
         while not isinstance(child := next(events), yaml.CollectionEndEvent):
             _skip_children(child, events)

@@ -8,23 +8,22 @@ from __future__ import annotations
 
 import re
 
-MIN_FULL_LINE = 40
-"""The length from which base64 counts as a full line. Tools wrap it at 60, 64 or 76 characters."""
+MIN_FULL_LINE = 40  # The length from which base64 counts as a full line. Tools wrap it at 60, 64 or 76 characters.
 
 _FULL_LINE = re.compile(rf"(?<![\w+/-])[\w+/-]{{{MIN_FULL_LINE},}}+\Z", re.ASCII)
+
+# Matches a line of base64. Only these characters can come before a single ``=``.
 _LINE = re.compile(r"[\w+/-]++(?:==|(?<=[AEIMQUYcgkosw048])=)?", re.ASCII)
-"""Matches a line of base64. Only these characters can come before a single ``=``."""
 _ORDINARY_NAME = re.compile(r"(?:[A-Z]{4,}|[a-z]{4,}|[A-Z0-9]*+_[A-Z0-9_]*+|[a-z0-9]*+_[a-z0-9_]*+)=?")
+
+# Matches the beginning of a name such as ``Serilog__WriteTo__0__Args__connectionString``.
 _DOTNET_NAME = re.compile(r"[A-Z][a-z]{2}\w*__")
-"""Matches the beginning of a name such as ``Serilog__WriteTo__0__Args__connectionString``."""
 _UNLIKE_A_NAME = re.compile(r"[0-9+]|==|[A-Za-z]{64}")
 
 
 def is_wrapped_base64(previous: str, line: str) -> bool:
-    """Return whether a line is the rest of the base64 in the previous line, or a secret by itself.
-
-    ``DB_PASSWORD=`` is an empty value, even below a long secret.
-    """
+    # Return whether a line is the rest of the base64 in the previous line, or a secret by itself.
+    # ``DB_PASSWORD=`` is an empty value, even below a long secret.
     if not _LINE.fullmatch(line := line.strip(" \t")) or _ORDINARY_NAME.fullmatch(line) or _DOTNET_NAME.match(line):
         return False
     above = _FULL_LINE.search(previous.rstrip(" \t").removesuffix("\\"))

@@ -19,23 +19,19 @@ import yaml
 
 from minicloud.parsing.text import BadInput
 
-MAX_VALUES = 1_000_000
-"""The maximum number of values in a file with aliases, after all aliases are expanded."""
+MAX_VALUES = 1_000_000  # The maximum number of values in a file with aliases, after all aliases are expanded.
 
+# After expansion, the keys and values may be longer than the file by this many characters.
 MAX_ADDED_CHARACTERS = 32 * 1024 * 1024
-"""After expansion, the keys and values may be longer than the file by this many characters."""
 
 
 class _Size(NamedTuple):
     """The size of a node, with all its aliases written out."""
 
     values: int
+    # The total length of the keys and values. Nested names are later joined into keys such as
+    # ``db/port``, so the name ``db`` counts once for each value below it.
     characters: int
-    """The total length of the keys and values.
-
-    Nested names are later joined into keys such as ``db/port``, so the name ``db`` counts once for
-    each value below it.
-    """
 
 
 def check_expansion(roots: Iterable[yaml.Node], text_length: int) -> None:
@@ -54,10 +50,7 @@ class _Measure:
         self._has_aliases = False
 
     def total_of(self, children: Iterable[tuple[str, yaml.Node]], line: int) -> _Size:
-        """Return the size of a mapping or a list, given its children and their names.
-
-        An empty mapping or list counts as one value.
-        """
+        """An empty mapping or list counts as one value."""
         values = 0
         characters = 0
         for name, child in children:

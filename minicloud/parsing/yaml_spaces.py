@@ -14,17 +14,15 @@ from minicloud.parsing.text import NO_BREAK_SPACE, UNUSUAL_SPACE, BadInput, reje
 
 _IN_NAME = re.compile(rf"(?:\A-?|:){UNUSUAL_SPACE}|{UNUSUAL_SPACE}\Z")
 
+# Matches the beginning of a value that looks like ``- item`` or ``name: value``.
 _LIKE_STRUCTURE = re.compile(rf"(?:-|(?:[^\s:]++ )*+\S+?:){UNUSUAL_SPACE}|{UNUSUAL_SPACE}(?=\s*+(?:-|\S+:)\s)")
-"""Matches the beginning of a value that looks like ``- item`` or ``name: value``."""
 
+# Matches only no-break spaces, because a paragraph of Japanese begins with a wide space.
 _INDENTATION = re.compile(rf"^ *+{NO_BREAK_SPACE}", re.MULTILINE)
-"""Matches only no-break spaces, because a paragraph of Japanese begins with a wide space."""
 
+# Matches a list item such as ``- Note: text``, with the space of French typography. A web page
+# replaces either all spaces, including the one after the dash, or only repeated spaces.
 _ITEM_WITH_TEXT = re.compile(rf" *+- [^:\n]++:{UNUSUAL_SPACE}\S.*")
-"""Matches a list item such as ``- Note: text``, with the space of French typography.
-
-A web page replaces either all spaces, including the one after the dash, or only repeated spaces.
-"""
 
 _SPACES_AND_DASHES = re.compile(r"[ -]*+")
 
