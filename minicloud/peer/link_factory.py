@@ -24,7 +24,7 @@ from minicloud.wire.handshake import NONCE_BYTES
 
 @frozen
 class LinkFactory:
-    """Makes links and diallers. For the fields, see the arguments of PeerLinks."""
+    """For the fields, see the arguments of PeerLinks."""
 
     reactor: Any
     local: LocalPeer
@@ -35,10 +35,7 @@ class LinkFactory:
     owner: LinkOwner
 
     def dialler(self, node_id: str, address: PeerAddress, elsewhere: Callable[[], Sequence[str]]) -> Dialler:
-        """Return a dialler for the peer.
-
-        The caller must start it. For ``elsewhere``, see Dialler.
-        """
+        """The caller must start the dialler."""
 
         def begin(names: CertificateNames) -> DiallerHandshake:
             return DiallerHandshake(
@@ -62,13 +59,8 @@ class LinkFactory:
         return made
 
     def listen(self, raft_addr: str, admit: Callable[[RemotePeer], RejectionReason | None]) -> Deferred[IListeningPort]:
-        """Accept connections at this node's own address; fails with CannotListenError.
-
-        Args:
-            raft_addr: ``host:port``.
-            admit: accepts or rejects each peer that has proved that it knows the cluster secret,
-                see AcceptorHandshake.
-        """
+        # Fails with CannotListenError. ``admit`` accepts or rejects each peer that has proved that
+        # it knows the cluster secret.
 
         def begin(names: CertificateNames) -> AcceptorHandshake:
             return AcceptorHandshake(self.local, self.keyring, self.new_nonce(), names, admit)
@@ -77,8 +69,5 @@ class LinkFactory:
 
 
 def fresh_nonce() -> str:
-    """Return a nonce, which makes each handshake unique.
-
-    It consists of hex digits from the operating system's random source.
-    """
+    """Return hex digits from the system's random source, which make each handshake unique."""
     return secrets.token_hex(NONCE_BYTES)
