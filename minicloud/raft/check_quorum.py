@@ -14,8 +14,7 @@ from __future__ import annotations
 from minicloud.raft import reads, terms
 from minicloud.raft.state import Leadership, State
 
-PATIENT_TIMEOUTS = 10
-"""How long a new leader waits for a silent voter, in multiples of the shortest election timeout."""
+PATIENT_TIMEOUTS = 10  # How long a new leader waits for a silent voter, in multiples of the shortest election timeout.
 
 
 def tick(raft: State, lead: Leadership) -> bool:
@@ -34,10 +33,8 @@ def tick(raft: State, lead: Leadership) -> bool:
 
 
 def invite(raft: State, node_id: str) -> None:
-    """On a waiting leader: send a heartbeat to a silent member that now asks for a pre-vote.
-
-    The member may have missed the earlier heartbeats, and its reply may complete a majority.
-    """
+    # A waiting leader sends a heartbeat to a silent member that now asks for a pre-vote. The member
+    # may have missed the earlier heartbeats, and its reply may complete a majority.
     lead = raft.lead
     if lead is not None and lead.is_waiting and node_id in lead.progress and not _is_responsive(raft, node_id):
         reads.send_heartbeat(raft, node_id)
@@ -48,10 +45,7 @@ def _is_responsive(raft: State, node_id: str) -> bool:
 
 
 def _may_wait(raft: State, lead: Leadership) -> bool:
-    """Return whether this leader is new, and may still get a majority.
-
-    That is so if the voters that receive data would complete a majority.
-    """
+    """Return whether this leader is new, and the voters that receive data would give a majority."""
     if raft.commit_index >= lead.term_start_index:
         return False
     since_tick = raft.tick_count - PATIENT_TIMEOUTS * raft.settings.election_timeout_ticks[0]

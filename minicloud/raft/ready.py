@@ -37,24 +37,18 @@ class Ready(Struct, frozen=True):
     """
 
     messages_before_sync: Sequence[Envelope] = ()
-    hard_state: HardState | None = None
-    """The term and vote to save; None if unchanged."""
+    hard_state: HardState | None = None  # The term and vote to save; None if unchanged.
+    # A received snapshot that must now replace the log. This is the snapshot that the driver
+    # reported with ``Raft.snapshot_received``.
     snapshot: SnapshotMeta | None = None
-    """A received snapshot that must now replace the log.
-
-    This is the snapshot that the driver reported with ``Raft.snapshot_received``.
-    """
+    # Entries to save. Any entries on disk at the same or later indexes are removed first.
     batches: Sequence[Batch] = ()
-    """Entries to save. Any entries on disk at the same or later indexes are removed first."""
     messages_after_sync: Sequence[Envelope] = ()
-    committed: Sequence[Entry] = ()
-    """Entries to apply, in order. All of them are on disk already."""
+    committed: Sequence[Entry] = ()  # Entries to apply, in order. All of them are on disk already.
     read_states: Sequence[ReadState] = ()
+    # Ids of reads that will not be confirmed. The driver requests them again with a new id.
     reads_aborted: Sequence[int] = ()
-    """Ids of reads that will not be confirmed. The driver requests them again with a new id."""
     chunks: Sequence[ReceivedChunk] = ()
+    # Followers that need entries which the leader has compacted. The driver sends each of them the
+    # newest snapshot.
     snapshots_wanted: Sequence[str] = ()
-    """Followers that need entries which the leader has compacted.
-
-    The driver sends each of them the newest snapshot.
-    """

@@ -6,13 +6,9 @@ import enum
 
 
 class Role(enum.Enum):
-    """A server has exactly one role.
-
-    A learner is a follower, too: the configuration says which members are voters.
-    """
+    """A learner is a follower, too: the configuration says which members are voters."""
 
     FOLLOWER = "follower"
-    PRE_CANDIDATE = "pre-candidate"
-    """Asks whether others would vote for it, before it starts a new term."""
+    PRE_CANDIDATE = "pre-candidate"  # Asks whether others would vote for it, before it starts a new term.
     CANDIDATE = "candidate"
     LEADER = "leader"

@@ -28,15 +28,11 @@ from minicloud.raft.state import State
 Reaction: TypeAlias = Callable[[State, str, Any], None]
 
 
-def ignore(raft: State, sender: str, message: object) -> None:
-    """Ignore a message that does not concern this role."""
+def ignore(raft: State, sender: str, message: object) -> None: ...
 
 
 def second_leader(raft: State, sender: str, message: object) -> None:
-    """Reject a second leader in our own term, which would violate Election Safety.
-
-    See the paper, figure 3.
-    """
+    """A second leader in our own term would violate Election Safety (paper, figure 3)."""
     raise ProtocolViolation(f"{sender} claims to lead term {raft.current_term}, in which {raft.node_id} leads")
 
 
@@ -76,7 +72,7 @@ _ROWS: dict[type, dict[Role, Reaction]] = {
 # ruff: enable[E501, W505]
 # fmt: on
 
+# The reaction of every role to every message of the current term.
 REACTIONS: dict[tuple[Role, type], Reaction] = {
     (role, message): reaction for message, row in _ROWS.items() for role, reaction in row.items()
 }
-"""The reaction of every role to every message of the current term."""
