@@ -18,17 +18,15 @@ from urllib.parse import urlsplit
 from minicloud.common.addresses import DEFAULT_SERVER
 from minicloud.common.text import printable
 
+# The node's URL inside its container. All container configs in ``configs/`` use this port.
 DEFAULT_URL = f"{DEFAULT_SERVER}/livez"
-"""The node's URL inside its container. All container configs in ``configs/`` use this port."""
 
-TIMEOUT_S = 2.0
-"""Request timeout. A healthy node responds within milliseconds."""
+TIMEOUT_S = 2.0  # A healthy node responds within milliseconds.
 
 _OWN_HOSTS = ("127.0.0.1", "::1", "localhost")
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Send the request and return the exit status."""
     url = arguments[0] if arguments else DEFAULT_URL
     try:
         status = _status(url) if arguments else _status_with_any_scheme(url)

@@ -1,7 +1,4 @@
-"""Checks that the leader answers at its HTTP address.
-
-That is the address to which this node forwards and redirects writes.
-"""
+"""Checks that the leader answers at the HTTP address to which we forward and redirect writes."""
 
 from __future__ import annotations
 
@@ -19,35 +16,24 @@ from minicloud.node.conditions import NodeCondition
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 
-CHECK_INTERVAL_S = 0.2
-"""How often we check whether the leader or its address has changed.
+CHECK_INTERVAL_S = 0.2  # How often we look for a new leader or address, and probe an unreachable leader.
 
-An unreachable leader is also probed at this interval.
-"""
+RECHECK_S = 5.0  # How often we probe a leader that was reachable last time.
 
-RECHECK_S = 5.0
-"""How often we probe a leader that was reachable last time."""
-
+# If this node has stalled for so long during a probe, a failure says nothing about the leader.
+# After a stall, the timeout fires before the sockets are read.
 MAX_STALLED_S = CONNECT_TIMEOUT_S / 2
-"""If this node has stalled for so long during a probe, a failure says nothing about the leader.
 
-After a stall, the timeout fires before the sockets are read.
-"""
-
+# Looking up the members' host names keeps their addresses in the cache, in case a member becomes
+# leader while DNS is down.
 LOOKUP_INTERVAL_S = 30.0
-"""How often the members' host names are looked up.
-
-This keeps their addresses in the cache, in case a member becomes leader while DNS is down.
-"""
 
 _log = Logger(namespace="minicloud.service.leader_reach")  # Users' log filters know this name.
 
 
 class LeaderProbe:
-    """Keeps the node's condition LEADER_UNREACHABLE set for as long as the leader is unreachable.
-
-    ``scheme`` is "http" or "https". ``look_up`` starts a DNS lookup (see HostNames.refresh).
-    """
+    # Keeps the node's condition LEADER_UNREACHABLE set for as long as the leader is unreachable.
+    # ``scheme`` is "http" or "https". ``look_up`` starts a DNS lookup (see HostNames.refresh).
 
     def __init__(
         self, node: Node, sender: Sender, reactor: IReactorTime, scheme: str, look_up: Callable[[str], object]

@@ -1,7 +1,4 @@
-"""The node's log file.
-
-``common.system.background_writer`` writes the log to a terminal or a pipe.
-"""
+"""The node's log file. ``common.system.background_writer`` writes to a terminal or a pipe."""
 
 from __future__ import annotations
 
@@ -12,10 +9,7 @@ from minicloud.common.system.stopwatch import Stopwatch
 
 
 class PatientLogFile(LogFile):
-    """A log file that stays usable if it cannot be rotated.
-
-    Rotation fails on Windows while another program has the file open.
-    """
+    """Stays usable if rotation fails, as on Windows while another program has the file open."""
 
     def rotate(self) -> None:
         """Begin a new file. If that fails, retry once this file has grown by the size limit."""

@@ -10,14 +10,11 @@ from __future__ import annotations
 import threading
 import time
 
-LONGEST_SLEEP_S = 0.1
-"""Up to one sleep of each pause goes unnoticed. That part alone must not count as a slow sync."""
+LONGEST_SLEEP_S = 0.1  # Up to one sleep of each pause goes unnoticed. That part alone must not count as a slow sync.
 
+# The thread wakes at least this often within an election timeout. A stall lasts at least half a
+# timeout, so the unnoticed part of a pause is never most of a stall.
 SLEEPS_PER_TIMEOUT = 5
-"""The thread wakes at least this often within an election timeout.
-
-A stall lasts at least half a timeout, so the unnoticed part of a pause is never most of a stall.
-"""
 
 
 class AwakeClock:
@@ -25,15 +22,12 @@ class AwakeClock:
 
     def __init__(self, election_timeout_s: float) -> None:
         self._sleep_s = min(LONGEST_SLEEP_S, election_timeout_s / SLEEPS_PER_TIMEOUT)
+        # When the thread last woke up, by this clock and by the real one. The thread replaces the
+        # whole tuple, so no lock is needed.
         self._last_wake = (0.0, time.perf_counter())
-        """When the thread last woke up, by this clock and by the real one.
-
-        The thread replaces the whole tuple, so no lock is needed.
-        """
         self._is_running = False
 
     def start(self) -> None:
-        """Start the thread."""
         self._is_running = True
         threading.Thread(target=self._run, name="awake clock", daemon=True).start()
 

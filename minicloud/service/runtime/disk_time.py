@@ -16,11 +16,10 @@ class DiskTime(Stopwatch):
         super().__init__(self._awake_clock.seconds, RunQueue())
 
     def start(self) -> None:
-        """Begin to measure. Call this after twistd has forked."""
+        """Call this after twistd has forked."""
         self._awake_clock.start()
         self._run_queue.open()
 
     def stop(self) -> None:
-        """End the clock's thread, and close the scheduler's statistics."""
         self._awake_clock.stop()
         self._run_queue.close()

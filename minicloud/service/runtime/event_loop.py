@@ -1,6 +1,4 @@
-"""Makes each *turn* of the epoll reactor (Linux) cheaper.
-
-A turn is one iteration of the event loop.
+"""Makes each *turn* (iteration) of the epoll reactor (Linux) cheaper.
 
 This lowers the latency of writes: a single write takes two turns on the leader, and one turn on
 each follower.
@@ -19,20 +17,14 @@ from typing import Any
 
 from twisted.logger import Logger
 
+# If a later Twisted lacks one of these, ``shorten_turns`` changes nothing.
 _PRIVATE_NAMES = ("_poller", "_selectables", "_doReadOrWrite")
-"""The private attributes of the reactor that we use.
-
-If a later Twisted lacks one, ``shorten_turns`` changes nothing.
-"""
 
 _log = Logger(namespace="minicloud.service.event_loop")  # Users' log filters know this name.
 
 
 class _Soon:
-    """A call that is scheduled for the end of a turn.
-
-    It implements only the two methods of IDelayedCall that the node's Raft driver uses.
-    """
+    # A call at the end of a turn. It has only the methods of IDelayedCall that Raft's driver uses.
 
     __slots__ = ("function",)
 
@@ -47,14 +39,9 @@ class _Soon:
 
 
 def shorten_turns(reactor: Any) -> None:
-    """Replace the polling of an epoll reactor, and give it a method ``callSoon``.
-
-    Other reactors stay as they are.
-
-    ``callSoon(function)`` is like ``callLater(0, function)``: the function runs after the events of
-    the current poll. If ``callSoon`` is called outside of a poll, the function runs after the
-    events of the next poll.
-    """
+    # Replace the polling of an epoll reactor, and give it ``callSoon``. Other reactors stay as they
+    # are. Like ``callLater(0, function)``, ``callSoon(function)`` runs the function after the
+    # events of the current poll, or of the next poll if it is called outside of one.
     if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, name) for name in _PRIVATE_NAMES):
         return
     poll = reactor._poller.poll

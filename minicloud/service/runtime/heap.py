@@ -23,36 +23,27 @@ from typing import Any
 from minicloud.common.tasks import RepeatingTask
 from minicloud.service.runtime.memory_limit import has_address_limit
 
+# A freed block below this size stays in the heap. That covers 1 MiB in base64, in a buffer with
+# room to grow. A larger block gets its own pages, which glibc returns as soon as the block is
+# freed.
 REUSED_BLOCK_BYTES = 4 * 1024 * 1024
-"""A freed block below this size stays in the heap.
 
-That covers 1 MiB in base64, in a buffer with room to grow. A larger block gets its own pages, which
-glibc returns as soon as the block is freed.
-"""
-
+# Replaces REUSED_BLOCK_BYTES under a ``ulimit``. Unless we set such a threshold, glibc raises its
+# own over time, and then keeps tens of megabytes after many key listings.
 LIMITED_BLOCK_BYTES = 256 * 1024
-"""Replaces REUSED_BLOCK_BYTES under a ``ulimit``.
 
-Unless we set such a threshold, glibc raises its own over time, and then keeps tens of megabytes
-after many key listings.
-"""
-
-SPARE_BYTES = 16 * 1024 * 1024
-"""glibc shrinks the heap only if this much is free at its end."""
+SPARE_BYTES = 16 * 1024 * 1024  # glibc shrinks the heap only if this much is free at its end.
 
 SWEEP_INTERVAL_S = 1.0
 
+# The sizes of the blocks that a sweep allocates, in this order.
 SWEPT_BLOCK_BYTES = tuple(kib * 1024 for kib in (2048, 1024, 512, 256, 128))
-"""The sizes of the blocks that a sweep allocates, in this order."""
 
+# A sweep allocates no more blocks after this much processor time. The next sweep gets further,
+# because pages that are already dropped take almost no time.
 MAX_SWEEP_S = 0.01
-"""A sweep allocates no more blocks after this much processor time.
 
-The next sweep gets further, because pages that are already dropped take almost no time.
-"""
-
-MAX_SWEPT_BLOCKS = 1000
-"""Limit on the blocks of one sweep, so that an idle node with many holes uses little time."""
+MAX_SWEPT_BLOCKS = 1000  # Limit on the blocks of one sweep, so that an idle node with many holes uses little time.
 
 # From malloc.h and sys/mman.h.
 _M_TRIM_THRESHOLD = -1
@@ -79,7 +70,6 @@ class Heap:
             self._sweeping.start(now=False)
 
     def stop(self) -> None:
-        """Stop sweeping."""
         self._sweeping.stop()
 
     def _sweep(self) -> None:
@@ -101,10 +91,8 @@ class Heap:
             libc.free(block)
 
     def _drop_pages(self, block: int, size_bytes: int) -> None:
-        """Drop the pages that lie wholly within a block.
-
-        The others also hold its neighbours' data.
-        """
+        # Drop only the pages that lie wholly within the block. The others hold its neighbours'
+        # data, too.
         begin = (block // mmap.PAGESIZE + 1) * mmap.PAGESIZE
         end = (block + size_bytes) // mmap.PAGESIZE * mmap.PAGESIZE
         self._libc.madvise(begin, end - begin, _MADV_DONTNEED)

@@ -17,37 +17,25 @@ except ImportError:  # Windows
     resource = None
 
 
-_UNLIMITED = 2**60
-"""Cgroups v1 report "no limit" as a number near 2**63."""
+_UNLIMITED = 2**60  # Cgroups v1 report "no limit" as a number near 2**63.
 
+# The files with memory limits, by type of file system. ``memory.high`` counts as a limit, because
+# above it Linux throttles a process until it is unusable.
 _CGROUP_FILES = {"cgroup2": ("memory.max", "memory.high"), "cgroup": ("memory.limit_in_bytes",)}
-"""The files with memory limits, by type of file system.
 
-``memory.high`` counts as a limit, because above it Linux throttles a process until it is unusable.
-"""
-
+# Address space that holds no data, but that RLIMIT_AS counts: libraries, and the stacks and heaps
+# that threads reserve.
 UNUSED_ADDRESS_BYTES = 128 * 1024 * 1024
-"""Address space that holds no data: libraries, and the stacks and heaps that threads reserve.
-
-RLIMIT_AS counts it, too.
-"""
 
 
 def memory_limit(root: Path = Path("/")) -> int:
-    """Return the smallest of the limits of the cgroup, the process and the machine, in bytes.
-
-    Return 0 if none is known.
-
-    ``root`` is the folder that contains ``proc`` and ``sys``.
-    """
+    # Return the smallest of the limits of the cgroup, the process and the machine, in bytes, or 0
+    # if none is known. ``root`` is the folder that contains ``proc`` and ``sys``.
     return min((limit for limit in (*_cgroup_limits(root), *_system_limits()) if 0 < limit < _UNLIMITED), default=0)
 
 
 def has_address_limit() -> bool:
-    """Return whether ``ulimit -d`` or ``ulimit -v`` is set.
-
-    They count addresses, not used pages.
-    """
+    """``ulimit -d`` and ``ulimit -v`` count addresses, not used pages."""
     if resource is None:
         return False
     kinds = (resource.RLIMIT_DATA, resource.RLIMIT_AS)
@@ -55,10 +43,7 @@ def has_address_limit() -> bool:
 
 
 def _cgroup_limits(root: Path) -> Iterator[int]:
-    """Yield the limits of this process's cgroup and of its ancestors, in versions 1 and 2.
-
-    See cgroups(7) and proc(5).
-    """
+    # Yield the limits of our cgroup and its ancestors, in versions 1 and 2 (cgroups(7), proc(5)).
     groups: dict[str, str] = {}
     for _number, controllers, group in re.findall(r"^(\d+):([^:\n]*):(.*)$", _read(root / "proc/self/cgroup"), re.M):
         if not controllers or "memory" in controllers.split(","):
@@ -138,10 +123,8 @@ if sys.platform == "win32":
     _LIMIT_JOB_MEMORY = 0x200
 
     def _system_limits() -> Iterator[int]:
-        """Yield the machine's memory, the address space, and the limits of the job object.
-
-        Windows containers are job objects.
-        """
+        # Yield the machine's memory, the address space, and the limits of the job object. Windows
+        # containers are job objects.
         kernel = ctypes.WinDLL("kernel32")
         status = _MemoryStatus(ctypes.sizeof(_MemoryStatus))
         job = _JobLimits()

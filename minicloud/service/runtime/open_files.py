@@ -16,30 +16,19 @@ except ImportError:  # Windows
     resource = None
 
 
+# The limit of open files that we ask for. A much higher limit would let connections use up the
+# memory. On macOS, Twisted uses ``select``, which can watch only 1024 files.
 WANTED_FILES = 1024 if sys.platform == "darwin" else 10_240
-"""The limit of open files that we ask for.
 
-A much higher limit would let connections use up the memory. On macOS, Twisted uses ``select``,
-which can watch only 1024 files.
-"""
+FILES_WITHOUT_LIMIT = 512  # Windows reports no limit. There, ``select`` can handle this many sockets.
 
-FILES_WITHOUT_LIMIT = 512
-"""The limit of open files that we assume on Windows, which reports none.
-
-There, ``select`` can handle this many sockets.
-"""
-
+# File descriptors reserved for the data folder, peers, logging, name lookups, and health checks.
+# The reserve also covers brief overshoots of the connection limit.
 OTHER_FILES = 150
-"""File descriptors reserved for the data folder, peers, logging, name lookups, and health checks.
 
-The reserve also covers brief overshoots of the connection limit.
-"""
-
+# Clients get this share of the descriptors beyond OTHER_FILES. The rest is for forwarding requests
+# to the leader.
 HTTP_SHARE = 0.75
-"""The share of descriptors that clients get, after subtracting OTHER_FILES.
-
-The rest is for forwarding requests to the leader.
-"""
 
 
 @frozen
@@ -51,10 +40,7 @@ class Allowance:
 
 
 def allowance() -> Allowance:
-    """Raise the limit of open files as far as allowed.
-
-    Return how many connections that limit leaves for HTTP.
-    """
+    # Raise the limit of open files as far as allowed, and return the connections that it leaves.
     available = max(8, _raised_limit() - OTHER_FILES)
     clients = int(available * HTTP_SHARE)
     return Allowance(clients, min(available - clients, MAX_FORWARDS))

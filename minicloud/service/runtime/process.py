@@ -24,8 +24,7 @@ from twisted.internet.interfaces import IReactorDaemonize
 from twisted.logger import Logger
 from twisted.python.logfile import LogFile
 
-PRIVATE_UMASK = 0o077
-"""The umask that twistd sets for processes in the background."""
+PRIVATE_UMASK = 0o077  # The umask that twistd sets for processes in the background.
 
 _STARTED = b"0"
 
@@ -34,25 +33,18 @@ _ENDING_SIGNALS = tuple(
     getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK") if hasattr(signal, name)
 )  # SIGBREAK is Ctrl+Break, on Windows only
 
+# The signals that tools like logrotate send to make us reopen the log file.
 _REOPENING_SIGNALS = tuple(getattr(signal, name) for name in ("SIGHUP", "SIGUSR1") if hasattr(signal, name))
-"""The signals that tools like logrotate send to make us reopen the log file."""
 
-SIGNAL_EXIT_BASE = 128
-"""By shell convention, a process killed by signal N has exit status 128 + N."""
+SIGNAL_EXIT_BASE = 128  # By shell convention, a process killed by signal N has exit status 128 + N.
 
 _log = Logger(namespace="minicloud.service.process")  # Users' log filters know this name.
 
 
 def start_in_background(parent: Any, reactor: Any) -> None:
-    """Fork, and continue in the child process.
-
-    Set twistd's ``nodaemon`` option, so that twistd does not fork again.
-
-    The original process waits until the child's reactor runs, and then exits with status 0. If the
-    child exits earlier, the original process exits with the child's status.
-
-    ``parent`` holds twistd's command-line options.
-    """
+    # Fork, and continue in the child process. Set the option ``nodaemon`` in ``parent``, so that
+    # twistd does not fork again. The original process waits until the child's reactor runs, and
+    # then exits with status 0. If the child exits earlier, it exits with the child's status.
     if sys.platform == "win32":  # pragma: no cover (twistd stays in the foreground there)
         return
     needs_hooks = IReactorDaemonize.providedBy(reactor)  # kqueue does not survive a fork
@@ -87,11 +79,8 @@ def _detach(writing: int) -> None:
 
 
 def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[], object]) -> None:
-    """Let SIGHUP and SIGUSR1 reopen the log file, if there is one.
-
-    Without a handler, they would end the process. After SIGHUP, ``on_hangup`` is called, so that
-    its lines reach the new file.
-    """
+    # Let SIGHUP and SIGUSR1 reopen the log file, if any. Without a handler, they would end the
+    # process. ``on_hangup`` is called afterwards, so that its lines reach the new file.
 
     def reopen() -> None:
         if file is None:
@@ -115,14 +104,9 @@ def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[]
 
 
 class EndingSignals:
-    """Handlers for the signals that end a process.
-
-    They replace the reactor's own handlers, so that a graceful stop ends with status 0. With the
-    reactor's handlers, the signal would kill the process after the shutdown.
-
-    ``stop`` is called once, in the reactor thread. ``exit_at_once`` ends the process with the given
-    status.
-    """
+    # Replaces the reactor's own handlers, so that a graceful stop ends with status 0. With those,
+    # the signal would kill the process after the shutdown. ``stop`` is called once, in the reactor
+    # thread. ``exit_at_once`` ends the process with the given status.
 
     def __init__(
         self, reactor: Any, stop: Callable[[], object], exit_at_once: Callable[[int], object] = os._exit
@@ -133,19 +117,13 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers.
-
-        Call this in the main thread after the reactor has started, or the reactor would overwrite
-        them.
-        """
+        # Call this in the main thread after the reactor has started, or the reactor would overwrite
+        # the handlers.
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 
     def received(self, number: int, frame: FrameType | None) -> None:
-        """Handle a signal.
-
-        A handler may interrupt any code, so the graceful shutdown is scheduled on the reactor.
-        """
+        # A handler may interrupt any code, so the graceful shutdown is scheduled on the reactor.
         if self._is_stopping:
             self._exit_at_once(SIGNAL_EXIT_BASE + number)
             return

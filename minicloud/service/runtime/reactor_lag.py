@@ -7,8 +7,7 @@ from collections.abc import Callable
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-LAG_INTERVAL_S = 0.1
-"""Time between two measurements. It is short enough to detect every stall that matters."""
+LAG_INTERVAL_S = 0.1  # short enough to detect every stall that matters
 
 
 async def measure_lag(reactor: IReactorTime, report: Callable[[float], object]) -> None:

@@ -16,16 +16,14 @@ from attrs import define
 from minicloud.common.status import RaftStatusDocument
 from minicloud.storage.fs.files import is_set_aside
 
+# A measurement is cached, because it lists the data folder, and anybody may request the status as
+# often as they like.
 FRESH_S = 1.0
-"""How long a measurement is cached.
-
-Measuring lists the data folder, and anybody may request the status as often as they like.
-"""
 
 
 @define
 class _Measurement:
-    """One measurement. A field is None if it could not be measured."""
+    """A field is None if it could not be measured."""
 
     memory_bytes: int | None = None
     data_dir_bytes: int | None = None
@@ -34,10 +32,7 @@ class _Measurement:
 
 
 class ResourceMeter:
-    """Measures the node's memory and disk use on demand.
-
-    ``now`` returns a monotonic time in seconds.
-    """
+    """Measures the node's memory and disk use on demand. ``now`` is monotonic, in seconds."""
 
     def __init__(self, data_dir: Path, now: Callable[[], float]) -> None:
         self._data_dir = data_dir
@@ -47,10 +42,7 @@ class ResourceMeter:
         self._set_aside: list[str] = []
 
     def fill_in(self, status: RaftStatusDocument) -> None:
-        """Fill in the memory and disk fields of ``status`` from a recent measurement.
-
-        A field is None if it could not be measured, for example for lack of file descriptors.
-        """
+        """A field is None if it could not be measured, for example for lack of file descriptors."""
         if self._measured_s is None or self._now() >= self._measured_s + FRESH_S:
             self._measured_s = self._now()
             self._last = self._measure()
@@ -119,8 +111,5 @@ if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
 else:
 
     def _resident_bytes() -> int:
-        """Return this process's resident memory.
-
-        Raises OSError, for example on a system without ``/proc``.
-        """
+        """Raises OSError, for example on a system without ``/proc``."""
         return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE

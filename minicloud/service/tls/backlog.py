@@ -22,17 +22,13 @@ from typing import Any, NamedTuple
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-LONG_WAIT_S = 0.25
-"""Clients are served in order until one has waited this long. Usual timeouts are much longer."""
+LONG_WAIT_S = 0.25  # Clients are served in order until one has waited this long. Usual timeouts are much longer.
 
+# Limit on the waiting clients, and on those that one ``accept`` skips. Taking or skipping this many
+# takes about 10 ms. Further clients stay in the system's backlog.
 MAX_WAITING = 1024
-"""Limit on the waiting clients, and on those that one ``accept`` skips.
 
-Taking or skipping this many takes about 10 ms. Further clients stay in the system's backlog.
-"""
-
-_TCP_ESTABLISHED = b"\x01"
-"""The first byte of Linux's ``tcp_info`` for a connection that neither side has closed."""
+_TCP_ESTABLISHED = b"\x01"  # The first byte of Linux's ``tcp_info`` for a connection that neither side has closed.
 
 
 class _WaitingClient(NamedTuple):
@@ -42,10 +38,8 @@ class _WaitingClient(NamedTuple):
 
 
 class TlsBacklog:
-    """Takes the place of the listening socket in a Twisted ``port``.
-
-    Each waiting client needs a file descriptor, so no more than ``free_connections()`` wait here.
-    """
+    # Takes the place of the listening socket in a Twisted ``port``. Each waiting client needs a
+    # file descriptor, so no more than ``free_connections()`` wait here.
 
     def __init__(self, reactor: IReactorTime, port: Any, free_connections: Callable[[], int]) -> None:
         self._reactor = reactor

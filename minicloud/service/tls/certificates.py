@@ -29,42 +29,33 @@ from minicloud.common.tls.contexts import split_certificates
 from minicloud.common.tls.dates import date_flaw
 from minicloud.peer.tls import certificate_names
 
-_NO_CHECK_TIME = 0x200000
-"""OpenSSL's ``X509_V_FLAG_NO_CHECK_TIME``."""
+_NO_CHECK_TIME = 0x200000  # OpenSSL's ``X509_V_FLAG_NO_CHECK_TIME``.
 
+# As in OpenSSL, ``*`` stands for the whole first label, and at least two labels must follow.
 _WILDCARD_NAME = re.compile(r"\*(\.[a-z0-9-]+){2,}")
-"""As in OpenSSL, ``*`` stands for the whole first label, and at least two labels must follow."""
 
+# The expiry warnings begin when this share of a certificate's lifetime is left. Automatic renewal
+# tools have renewed the certificate by then. The warnings begin at most CERTIFICATE_WARNING_S
+# before it expires.
 WARNING_SHARE = 1 / 3
-"""The expiry warnings begin when this share of a certificate's lifetime is left.
-
-Automatic renewal tools have renewed the certificate by then. The warnings begin at most
-CERTIFICATE_WARNING_S before it expires.
-"""
 
 _Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
+# The kind of a flaw. Unlike the message, it contains no date, so it tells whether two certificates
+# have the same flaw.
 Flaw = str
-"""The kind of a flaw.
-
-The message about a flaw may contain a date, but its kind does not. So we can check by kind whether
-two certificates have the same flaw.
-"""
 
 EXPIRED: Flaw = "expired"
 NOT_VALID_YET: Flaw = "not valid yet"
 WRONG_NAME: Flaw = "wrong name"
 
-Usages = Mapping[str, x509.ObjectIdentifier]
-"""Extended key usages, by their names in messages."""
+Usages = Mapping[str, x509.ObjectIdentifier]  # Extended key usages, by their names in messages.
 
 FOR_HTTPS = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
-FOR_PEERS = FOR_HTTPS | {"clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
-"""The extended key usages that a certificate needs.
 
-A peer certificate needs both, because a node both accepts connections from its peers and connects
-to them.
-"""
+# A peer certificate needs both usages, because a node both accepts connections from its peers and
+# connects to them.
+FOR_PEERS = FOR_HTTPS | {"clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
 @frozen
@@ -92,50 +83,37 @@ class Chain:
     """A node's certificate with its intermediates, and the CAs that the node trusts."""
 
     certificates: list[x509.Certificate]
-    authorities: list[x509.Certificate]
-    """The CAs that ``cryptography`` can parse, for checking dates and usages."""
-    authority_pems: list[bytes]
-    """All certificates of the CA file, for OpenSSL.
-
-    The list is empty if the node uses the system's CAs.
-    """
+    authorities: list[x509.Certificate]  # The CAs that ``cryptography`` can parse, for checking dates and usages.
+    authority_pems: list[bytes]  # all certificates of the CA file, for OpenSSL; empty for the system's CAs
 
     @classmethod
     def read(cls, certificate_file: Path, ca_file: Path | None) -> Chain:
-        """Read the files. Raises OSError or ValueError."""
+        """Raises OSError or ValueError."""
         certificates = x509.load_pem_x509_certificates(certificate_file.read_bytes())
         authority_pems = [] if ca_file is None else split_certificates(ca_file.read_bytes())
         return cls(certificates, _parse_authorities(authority_pems), authority_pems)
 
     @property
     def expiry(self) -> CertificateExpiry:
-        """When the first of ``certificates`` expires."""
         return CertificateExpiry.of(self.certificates)
 
     @property
     def authority_expiry(self) -> CertificateExpiry | None:
-        """When the CA that signed the chain expires; None if that CA is not in ``authorities``.
-
-        The other CAs in the file are ignored, because this node's certificate does not depend on
-        them.
-        """
+        # None if the CA that signed the chain is not in ``authorities``. The other CAs in the file
+        # are ignored, because this node's certificate does not depend on them.
         return CertificateExpiry.of(issuer) if (issuer := self._issuer()) else None
 
     def _issuer(self) -> list[x509.Certificate]:
-        """Return a list with the latest-expiring certificate of the CA that signed the chain.
-
-        The list is empty if that CA is not in ``authorities``.
-        """
+        # Return a list with the latest-expiring certificate of the CA that signed the chain. The
+        # list is empty if that CA is not in ``authorities``.
         issuers = [each for each in self.authorities if any(_has_issued(each, own) for own in self.certificates)]
         return sorted(issuers, key=lambda each: each.not_valid_after_utc)[-1:]
 
     def flaws(
         self, now: float, name: str, has_name: Callable[[x509.Certificate], bool], usages: Usages
     ) -> dict[Flaw, str]:
-        """Return why a client or peer would reject the certificate at the Unix time ``now``.
-
-        Each text completes a sentence that begins with "the certificate".
-        """
+        # Return why a client or peer would reject the certificate at the Unix time ``now``. Each
+        # text completes a sentence that begins with "the certificate".
         moment = datetime.fromtimestamp(now, UTC)
         own = self.certificates[0]
         found: dict[Flaw, str] = {}
@@ -192,11 +170,8 @@ def names_node(node_id: str, certificate: x509.Certificate) -> bool:
 
 
 def names_host(address: Address, certificate: x509.Certificate) -> bool:
-    """Return whether HTTPS clients accept the certificate at that address.
-
-    Like those clients, we match each name in the certificate separately. So one malformed name does
-    not keep the other names from matching.
-    """
+    # Like HTTPS clients, we match each name in the certificate separately. So one malformed name
+    # does not keep the other names from matching.
     names = _extension(certificate, x509.SubjectAlternativeName)
     if names is None:
         return False
@@ -207,7 +182,7 @@ def names_host(address: Address, certificate: x509.Certificate) -> bool:
 
 
 def _matches_host(name: str, host: str) -> bool:
-    """Return whether a DNS name of a certificate matches the host. Both are in lower case."""
+    """``name`` and ``host`` are in lower case."""
     without_dot = host.removesuffix(".")
     if _WILDCARD_NAME.fullmatch(name):
         return without_dot.partition(".")[2] == name.removeprefix("*.")
@@ -215,11 +190,8 @@ def _matches_host(name: str, host: str) -> bool:
 
 
 def _parse_authorities(pems: Sequence[bytes]) -> list[x509.Certificate]:
-    """Return the certificates that ``cryptography`` can parse, and skip the others.
-
-    Some public CAs have the serial number 0. OpenSSL accepts them, but ``cryptography`` warns that
-    it will refuse them in a future version.
-    """
+    # Skip what ``cryptography`` cannot parse. Some public CAs have the serial number 0. OpenSSL
+    # accepts them, but ``cryptography`` warns that it will refuse them in a future version.
     parsed = []
     with warnings.catch_warnings(action="ignore", category=CryptographyDeprecationWarning):
         for pem in pems:
@@ -235,11 +207,8 @@ def _extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Extens
 
 
 def _allows(certificate: x509.Certificate, usage: x509.ObjectIdentifier) -> bool:
-    """Return whether a certificate's extendedKeyUsage allows a usage.
-
-    Without that extension, all usages are allowed. With it, the usage must be listed: OpenSSL does
-    not accept ``anyExtendedKeyUsage`` in its place.
-    """
+    # Without extendedKeyUsage, all usages are allowed. With it, the usage must be listed: OpenSSL
+    # does not accept ``anyExtendedKeyUsage`` in its place.
     allowed = _extension(certificate, x509.ExtendedKeyUsage)
     return allowed is None or usage in allowed
 

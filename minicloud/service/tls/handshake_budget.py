@@ -17,20 +17,15 @@ from contextlib import ContextDecorator
 
 from minicloud.http.limits import ACCEPTED_PER_TURN, MIN_TLS_ACCEPTED_PER_TURN, TLS_HANDSHAKE_SHARE
 
+# The limit on both savings and debt: the share of one second. So an idle hour does not pay for a
+# flood of handshakes, and a flood does not slow down new clients for long after it has ended.
 MAX_BALANCE_S = 1.0 * TLS_HANDSHAKE_SHARE
-"""The limit on both savings and debt: the share of one second.
-
-So an idle hour does not pay for a flood of handshakes, and a flood does not slow down new clients
-for long after it has ended.
-"""
 
 
 class Stopwatch(ContextDecorator):
-    """Reports how long a block takes.
-
-    Most steps of a handshake end with SSLWantReadError. ``contextmanager`` would throw each of
-    these into a generator, which makes a new connection measurably slower.
-    """
+    # Reports how long a block takes. Most steps of a handshake end with SSLWantReadError.
+    # ``contextmanager`` would throw each of these into a generator, which makes a new connection
+    # measurably slower.
 
     def __init__(self, now: Callable[[], float], report: Callable[[float], None]) -> None:
         self._now = now

@@ -27,26 +27,17 @@ from minicloud.service.tls.handshake_budget import HandshakeBudget
 
 @define(eq=False)
 class HttpsConnections:
-    """Sets up TLS for each connection to the HTTP port."""
-
+    # The owner replaces the context when the certificate files are renewed. Open connections keep
+    # their old one.
     context: ssl.SSLContext
-    """The current TLS context.
-
-    The owner replaces it when the certificate files are renewed. Connections that are already open
-    keep their old context.
-    """
     budget: HandshakeBudget = field(factory=HandshakeBudget)
 
     def wrap(self, factory: IProtocolFactory) -> TlsFactory:
-        """Return a factory that serves the protocols of ``factory`` over TLS."""
         return TlsFactory(factory, lambda: self.context, self.budget.spending)
 
 
 def server_tls(tls: TlsSettings) -> HttpsConnections | None:
-    """Return the factory for the server side of HTTPS connections; None for plain HTTP.
-
-    Raises StartError if a file is invalid.
-    """
+    """Return None for plain HTTP. Raises StartError if a file is invalid."""
     if tls.cert is None or tls.key is None:
         return None
     _load("cert", "certificates in PEM", tls.cert, check_certificates)
@@ -58,10 +49,8 @@ def server_tls(tls: TlsSettings) -> HttpsConnections | None:
 
 
 def authority_pem(tls: TlsSettings) -> bytes:
-    """Return the CA certificates for HTTPS requests to other members; empty to use the system's.
-
-    Raises StartError if the file is invalid.
-    """
+    # Return the CA certificates for HTTPS requests to other members; empty to use the system's.
+    # Raises StartError if the file is invalid.
     if tls.ca is None:
         return b""
     try:
