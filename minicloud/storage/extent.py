@@ -46,8 +46,7 @@ class Applied(Struct, frozen=True):
 
     index: int = 0
     term: int = 0
-    is_final: bool = False
-    """Whether the node is known never to have applied a later entry."""
+    is_final: bool = False  # Whether the node is known never to have applied a later entry.
 
 
 class Extent(Struct, frozen=True):
@@ -56,29 +55,21 @@ class Extent(Struct, frozen=True):
     cluster_id: str
     term: int
     voted_for: str
-    segment: int
-    """Number of the newest log segment."""
+    segment: int  # Number of the newest log segment.
+    # How many bytes of that segment were synced. This excludes the empty record that a clean
+    # shutdown appends, because that record holds no entries and losing it is harmless.
     segment_bytes: int
-    """How many bytes of that segment were synced.
-
-    This excludes the empty record that a clean shutdown appends, because that record holds no
-    entries and losing it is harmless.
-    """
-    snapshot_index: int
-    """Index of the last entry that the newest snapshot covers, or 0 if there is no snapshot."""
+    snapshot_index: int  # Index of the last entry that the newest snapshot covers, or 0 if there is no snapshot.
     snapshot_term: int
     applied: Applied = Applied()
-    is_lost: bool = False
-    """Whether the node has halted, because its files were lost or replaced."""
+    is_lost: bool = False  # Whether the node has halted, because its files were lost or replaced.
+    # The newer segments and snapshots that the node then found, and had not written.
     foreign_paths: tuple[str, ...] = ()
-    """The newer segments and snapshots that the node then found, and had not written."""
 
 
 def read_any_extent(files: Files) -> tuple[str, Extent | None]:
-    """Return the instance id in ``extent.record`` and its content, for a folder without identity.
-
-    Raises as ``read_record``.
-    """
+    # Return the instance id in ``extent.record`` and its content, for a folder without identity.
+    # Raises as ``read_record``.
     instance_id = read_owner(files, EXTENT_RECORD)
     return instance_id, read_record(files, EXTENT_RECORD, instance_id, Extent)
 
@@ -118,13 +109,10 @@ def applied_of(extent: Extent | None, identity: Identity, snapshot: SnapshotMeta
 def check_extent(
     files: Files, identity: Identity, hard_state: HardState, snapshot: SnapshotMeta | None, log: LogContent
 ) -> Extent | None:
-    """Check that the folder still holds all the data that ``extent.record`` describes.
+    """Return the recorded Extent, or None if the folder has no such file yet.
 
-    Return the recorded Extent, or None if the folder has no such file yet.
-
-    Raises:
-        Damaged: data that was on disk is gone, or a file was replaced by an older one.
-        UnsupportedFormat: a later version wrote the record.
+    Raises Damaged if data that was on disk is gone, or a file was replaced by an older one, and
+    UnsupportedFormat if a later version wrote the record.
     """
     extent = read_record(files, EXTENT_RECORD, identity.instance_id, Extent)
     if extent is None:

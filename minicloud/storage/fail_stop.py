@@ -18,8 +18,7 @@ class FailStop:
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
-        self.failure: StorageFailed | None = None
-        """The first failure."""
+        self.failure: StorageFailed | None = None  # The first failure.
 
     def __enter__(self) -> None:
         if self.failure is not None:

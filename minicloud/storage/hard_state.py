@@ -15,25 +15,19 @@ _KIND = "hardstate"
 
 
 def encode_hard_state(hard_state: HardState) -> bytes:
-    """Return the file's content: the first line and one record."""
     fields = {"current_term": hard_state.current_term, "voted_for": hard_state.voted_for}
     return with_one_frame(_KIND, json.dumps(fields).encode("ascii"))
 
 
 def decode_hard_state(data: bytes, file: str) -> HardState:
-    """Return the term and the vote from the file's content. Raises Damaged, UnsupportedFormat."""
+    """Raises Damaged or UnsupportedFormat."""
     fields = json.loads(only_payload(data, _KIND, file))
     return HardState(current_term=fields["current_term"], voted_for=fields["voted_for"])
 
 
 def read_hard_state(files: Files) -> HardState:
-    """Return the term and the vote on disk.
-
-    Raises:
-        Damaged: they are missing (without them a node could vote twice), or differ from what was
-            written.
-        UnsupportedFormat: a later version wrote them.
-    """
+    # Raises Damaged if the term and the vote are missing (without them a node could vote twice) or
+    # differ from what was written, and UnsupportedFormat if a later version wrote them.
     file = files.describe(HARD_STATE_FILE)
     try:
         return decode_hard_state(read_all(files, HARD_STATE_FILE), file)
@@ -44,5 +38,5 @@ def read_hard_state(files: Files) -> HardState:
 
 
 def write_hard_state(files: Files, hard_state: HardState) -> None:
-    """Write the term and the vote to disk atomically. See ``replace_atomically``."""
+    """The write is atomic, see ``replace_atomically``."""
     replace_atomically(files, HARD_STATE_FILE, encode_hard_state(hard_state))

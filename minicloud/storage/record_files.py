@@ -30,12 +30,8 @@ class _OwnedRecord(Struct):
 
 
 def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -> Record | None:
-    """Return a record; None if it is missing, or was written for another instance.
-
-    Raises:
-        Damaged: it differs from what was written.
-        UnsupportedFormat: a later version wrote it.
-    """
+    # Return None if the record is missing, or was written for another instance. Raises Damaged, or
+    # UnsupportedFormat if a later version wrote it.
     envelope = _read_envelope(files, name)
     if envelope is None or envelope.instance_id != instance_id:
         return None
@@ -74,15 +70,13 @@ def _decode(payload: bytes | Raw, kind: type[Record], file: str) -> Record:
 
 
 def encode_record(instance_id: str, record: Struct) -> bytes:
-    """Return the content of a record's file."""
     return with_one_frame(_KIND, msgspec.json.encode(_OwnedRecord(instance_id, Raw(msgspec.json.encode(record)))))
 
 
 def write_record(files: Files, name: str, instance_id: str, record: Struct) -> None:
-    """Write a record to disk atomically. See ``replace_atomically``."""
+    """The write is atomic, see ``replace_atomically``."""
     replace_atomically(files, name + RECORD_SUFFIX, encode_record(instance_id, record))
 
 
 def record_paths(files: Files) -> list[str]:
-    """Return the files of all records."""
     return [name for name in files.list("") if name.endswith(RECORD_SUFFIX)]

@@ -21,19 +21,15 @@ from minicloud.storage.hard_state import HARD_STATE_FILE, decode_hard_state
 from minicloud.storage.identity import IDENTITY_FILE, decode_identity
 from minicloud.storage.record_files import check_record
 
+# How much more than its own content the node reads of a file. No intact file is that large.
 MAX_SURPLUS_BYTES = 64 * 1024
-"""How much more than its own content the node reads of a file. No intact file is that large."""
 
 
 @define(eq=False)
 class SmallFile:
-    """A file, and what the node knows about it."""
-
     path: str
-    content: bytes
-    """What the file must hold."""
-    stamp: Stamp | None
-    """The file's stamp when it was last read or written."""
+    content: bytes  # What the file must hold.
+    stamp: Stamp | None  # The file's stamp when it was last read or written.
     is_damaged: bool = False
     is_foreign: bool = False
 
@@ -86,11 +82,9 @@ class SmallFiles:
         file.is_damaged = found != file.content and not file.is_foreign
 
     def damaged_paths(self) -> list[str]:
-        """Return the files that :meth:`repair` would write."""
         return [path for path, file in self.by_path.items() if file.is_damaged]
 
     def foreign_paths(self) -> list[str]:
-        """Return the files that were found to be foreign."""
         return [path for path, file in self.by_path.items() if file.is_foreign]
 
     def repair(self) -> None:

@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from minicloud.storage.errors import OUT_OF_FILES_ERRNOS, DiskFull, DiskUnavailable, FolderUnreachable, is_disk_full
 from minicloud.storage.fs.files import Files
 
-TEMPORARY_SUFFIX = ".tmp"
-"""Suffix of unfinished files. They are ignored, and removed at the next start."""
+TEMPORARY_SUFFIX = ".tmp"  # Suffix of unfinished files. They are ignored, and removed at the next start.
 
 
 @contextlib.contextmanager
@@ -31,10 +30,8 @@ def detecting_full_disk(files: Files, path: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def opening(files: Files, path: str) -> Iterator[None]:
-    """Like :func:`detecting_full_disk`, around a call that only opens or creates a file.
-
-    A missing permission raises FolderUnreachable.
-    """
+    # Like ``detecting_full_disk``, around a call that only opens or creates a file. A missing
+    # permission raises FolderUnreachable.
     try:
         with detecting_full_disk(files, path):
             yield
@@ -54,9 +51,8 @@ def renaming(files: Files, path: str) -> Iterator[None]:
 def prepare(files: Files, path: str, data: bytes) -> None:
     """Write a file under its temporary name and sync it; :func:`publish` gives it its final name.
 
-    Raises:
-        DiskUnavailable: there is not enough room; the temporary file is removed.
-        OSError: a system call failed.
+    Raises OSError, or DiskUnavailable if there is not enough room. The temporary file is then
+    removed.
     """
     temporary = path + TEMPORARY_SUFFIX
     with opening(files, path):
@@ -80,16 +76,11 @@ def publish(files: Files, path: str) -> None:
 
 
 def replace_atomically(files: Files, path: str, data: bytes, *, insist: bool = True) -> None:
-    """Replace the content of a file atomically, or create the file.
+    """Replace or create a file, and return once the change is on disk.
 
-    Returns once the change is on disk.
-
-    A caller that tries again later does not ``insist``, see ``Files.rename``.
-
-    Raises:
-        DiskUnavailable: there is not enough room, or another program has the file open; the file is
-            unchanged.
-        OSError: a system call failed; the file has either its old or its new content.
+    A caller that tries again later does not ``insist``, see ``Files.rename``. After DiskUnavailable
+    (there is not enough room, or another program has the file open), the file is unchanged. After
+    an OSError, it has either its old or its new content.
     """
     prepare(files, path, data)
     with renaming(files, path):
@@ -111,5 +102,4 @@ def remove_temporaries(files: Files, folder: str) -> None:
 
 
 def parent_of(path: str) -> str:
-    """Return the folder that a file is in."""
     return path.rpartition("/")[0]

@@ -7,11 +7,9 @@ from collections import deque
 from minicloud.storage.fs.atomic_files import parent_of
 from minicloud.storage.fs.files import Files
 
-SLICE_BYTES = 4 * 1024 * 1024
-"""How much of a file is removed in one step; this takes about a millisecond."""
+SLICE_BYTES = 4 * 1024 * 1024  # How much of a file is removed in one step; this takes about a millisecond.
 
-RETRY_STEPS = 100
-"""How many calls of ``Garbage.step`` are skipped after a failed removal, to save system calls."""
+RETRY_STEPS = 100  # How many calls of ``Garbage.step`` are skipped after a failed removal, to save system calls.
 
 
 class Garbage:
@@ -33,22 +31,17 @@ class Garbage:
         self._steps_to_wait = 0
 
     def __len__(self) -> int:
-        """Return the number of files that are left."""
         return len(self._paths)
 
     def __contains__(self, path: str) -> bool:
-        """Return whether that file has yet to be removed."""
         return path in self._paths
 
     def add(self, path: str) -> None:
-        """Add a file to be removed."""
         self._paths.append(path)
 
     def step(self) -> None:
-        """Remove one file, or cut SLICE_BYTES off the end of a large file.
-
-        Raises OSError if the folder cannot be synced.
-        """
+        # Remove one file, or cut SLICE_BYTES off the end of a large file. Raises OSError if the
+        # folder cannot be synced.
         if not self._paths:
             return
         if self._steps_to_wait:
@@ -72,10 +65,8 @@ class Garbage:
         self._paths.popleft()
 
     def _cut(self, path: str) -> bool:
-        """Remove a slice of a large file.
-
-        Return False if the rest is small enough to remove at once.
-        """
+        # Remove a slice of a large file. Return False if the rest is small enough to remove at
+        # once.
         size = self._files.size(path)
         if size <= 2 * SLICE_BYTES:
             return False

@@ -30,45 +30,31 @@ from minicloud.wire.handshake import FORMAT
 
 @define
 class LogContent:
-    """The log as read from disk."""
-
-    first_index: int
-    """Index of the first entry, or of the next one if the log is empty."""
-    entries: list[Entry] = Factory(list)
-    """Consecutive entries, starting at ``first_index``."""
-    segments: list[Segment] = Factory(list)
-    """The segments in use, the oldest first."""
+    first_index: int  # Index of the first entry, or of the next one if the log is empty.
+    entries: list[Entry] = Factory(list)  # Consecutive entries, starting at ``first_index``.
+    segments: list[Segment] = Factory(list)  # The segments in use, the oldest first.
+    # Segments of an earlier log, which was replaced by an empty one, and ``leftover_paths``.
     obsolete_paths: list[str] = Factory(list)
-    """Segments of an earlier log, which was replaced by an empty one, and ``leftover_paths``."""
+    # Segments that the node had dropped, and that a copy has brought back, see ``read_log``.
     leftover_paths: list[str] = Factory(list)
-    """Segments that the node had dropped, and that a copy has brought back, see ``read_log``."""
     newest: SegmentContent = Factory(SegmentContent)
-    """The content of the newest segment."""
     newest_version: int = LOG_VERSION
 
     @property
     def next_index(self) -> int:
-        """Index of the next entry."""
         return self.first_index + len(self.entries)
 
     def holds(self, index: int, term: int) -> bool:
-        """Return whether the log has an entry with that index and term."""
         position = index - self.first_index
         return 0 <= position < len(self.entries) and self.entries[position].term == term
 
     def continues(self, snapshot: SnapshotMeta) -> bool:
-        """Return whether the log continues from the end of that snapshot.
-
-        See the paper, figure 13, steps 6 and 7.
-        """
+        """Return whether the log continues from the snapshot (paper, figure 13, steps 6 and 7)."""
         return self.first_index == snapshot.index + 1 or self.holds(snapshot.index, snapshot.term)
 
     def put(self, entries: Sequence[Entry]) -> bool:
-        """Add entries.
-
-        They replace all entries at or after ``entries[0].index``. Returns False if they would leave
-        a gap.
-        """
+        # Replace all entries at or after ``entries[0].index``. Return False if that would leave a
+        # gap.
         index = entries[0].index
         if index > self.next_index or entries[-1].index != index + len(entries) - 1:
             return False
@@ -82,19 +68,13 @@ class LogContent:
 
 
 def read_log(files: Files, snapshot: SnapshotMeta | None) -> LogContent:
-    """Read and check all segments in use.
+    """Read and check all segments in use. No entry may be missing between ``snapshot`` and them.
 
     A folder that was copied over an earlier copy also has the segments that the node has dropped
     between the two passes. The last of these *leftovers* is unfinished, or a gap follows it. They
     are ignored if the snapshot and the later segments are complete without them.
 
-    Args:
-        files: the data folder.
-        snapshot: the newest durable snapshot. No entry may be missing between it and the log.
-
-    Raises:
-        Damaged: data that was on disk is missing or differs from what was written.
-        UnsupportedFormat: a later version wrote it.
+    Raises Damaged, or UnsupportedFormat if a later version wrote the log.
     """
     numbers = segment_numbers(files)
     if not numbers:
@@ -144,10 +124,7 @@ def _read_segments(files: Files, numbers: list[int], snapshot: SnapshotMeta | No
 
 
 def _read_headers(files: Files, numbers: list[int]) -> dict[int, tuple[SegmentHeader, int]]:
-    """Read the segment headers, newest first, until one has ``starts_log``.
-
-    The segments before that one are obsolete.
-    """
+    # Read the headers, newest first, until one has ``starts_log``. Earlier segments are obsolete.
     headers: dict[int, tuple[SegmentHeader, int]] = {}
     for number in reversed(numbers):
         headers[number] = read_header(files, number)

@@ -9,15 +9,8 @@ from bisect import bisect_right
 
 
 class TermRuns:
-    """The term at each index of a log.
-
-    Args:
-        first_index: index of the first entry of the log.
-    """
-
     def __init__(self, first_index: int) -> None:
         self.next_index = first_index
-        """Index of the next entry."""
         self._starts: list[int] = []
         self._terms: list[int] = []
         self._first_index = first_index
