@@ -28,10 +28,7 @@ _log = Logger()
 
 
 def explain_no_leader(node: Node, problem: Problem) -> Problem:
-    """Return a ``no_leader`` problem with its likely cause.
-
-    It keeps any count of the keys that were written.
-    """
+    """Add the likely cause to a ``no_leader`` problem. Any count of written keys is kept."""
     if node.status().state == "Removed":
         return Code.REMOVED("This node was removed from its cluster; ask a member.", **problem.extra)
     # Any other text says more than ours would, such as how far an undo has come.
@@ -57,7 +54,6 @@ class LeaderLoss:
         node.when_leader_is_lost(self._begin)
 
     def stop(self) -> None:
-        """Cancel the next check."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 

@@ -47,14 +47,11 @@ class Repetition:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self.key_count = 0
-        """How many of the backup's keys the store has."""
-        self._revision = 0
-        """The revision of those keys. A restore gives all keys the same one."""
+        self.key_count = 0  # How many of the backup's keys the store has.
+        self._revision = 0  # The revision of those keys. A restore gives all keys the same one.
         self._has_expired_keys = False
 
     def compare(self, entries: Iterable[ImportedKey]) -> None:
-        """Compare the backup's next keys."""
         store = self._node.store
         for entry in entries:
             if entry.is_lock:  # A restore leaves it out.

@@ -22,21 +22,17 @@ from minicloud.node.errors import NotLeader, where_to_retry
 from minicloud.raft.configuration import Member
 from minicloud.web.site import Site
 
-TIMEOUT_S = 2.0
-"""How long a follower waits for the leader's response."""
+TIMEOUT_S = 2.0  # How long a follower waits for the leader's response.
 
-BRIEF_TIMEOUT_S = 0.25
-"""The same for a request that can do with this node's clock, such as a stale read."""
+BRIEF_TIMEOUT_S = 0.25  # The same for a request that can do with this node's clock, such as a stale read.
 
+# How far ``Date`` may lag behind the clock: it has whole seconds, and is renewed at intervals.
 MAX_DATE_LAG_S = 1.0 + CHECK_INTERVAL_S
-"""How far ``Date`` may lag behind the clock: it has whole seconds, and is renewed at intervals."""
 
 
 async def leader_time_ms(site: Site, timeout_s: float) -> int:
-    """Return the leader's Unix time. Raises Problem and NotLeader.
-
-    The result is this node's own time if ``Date`` agrees with it, because that is more precise.
-    """
+    # Return the leader's Unix time, or this node's if ``Date`` agrees with it, because that is more
+    # precise. Raises Problem and NotLeader.
     node = site.node
     leader = node.leader
     if leader is None:

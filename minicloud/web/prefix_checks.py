@@ -22,7 +22,6 @@ _OPTION = "raw_prefix, or --raw-prefix in cloudctl (upgrade a cloudctl that lack
 
 
 def raw_prefix_option(accepted: str = "a prefix such as `shop`, although it also matches `shopping/`") -> Any:
-    """Declare the parameter ``raw_prefix``."""
     return option(FLAG, f"Accept {accepted}.", default=False)
 
 
@@ -32,10 +31,8 @@ def empty_prefix_refusal() -> Problem:
 
 
 def check_neighbours(store: Store, prefix: str, *, with_deleted: bool) -> None:
-    """Raise Problem (400) if the prefix matches a key outside its folder.
-
-    ``with_deleted``: a deleted key counts, too, if it still has a history.
-    """
+    # Raise Problem (400) if the prefix matches a key outside its folder. If ``with_deleted`` is
+    # set, a deleted key that still has a history counts, too.
     if is_open_ended(prefix) and (problem := neighbour_problem(prefix, _probe(store, prefix, with_deleted), _OPTION)):
         raise Code.BAD_PARAMETER(problem)
 

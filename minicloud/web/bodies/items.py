@@ -17,10 +17,9 @@ from minicloud.wire import commands as wire
 from minicloud.wire.errors import WireError
 
 VALUE_TYPE = b"application/octet-stream"
-"""Content type of a value."""
 
+# Stops a browser from running scripts in a value. Values are untrusted.
 SANDBOX = b"Content-Security-Policy: sandbox\r\n"
-"""Stops a browser from running scripts in a value. Values are untrusted."""
 
 TTL_WITH_LEASE = "ttl and lease cannot be combined: a key with a lease ends when the lease does"
 
@@ -64,11 +63,8 @@ def item(node: Node, key: str, record: Record) -> KeyDocument:
 
 
 def items_of(node: Node, records: Iterable[tuple[str, Record]]) -> list[KeyDocument]:
-    """Convert many keys, with the same result as calling :func:`item` for each.
-
-    Most keys are permanent and have an ASCII value. A fast path handles such keys in a third of the
-    time.
-    """
+    # Like ``item`` for each key. Most keys are permanent and have an ASCII value. A fast path
+    # handles such keys in a third of the time.
     return [
         KeyDocument(
             key=key,
@@ -145,7 +141,6 @@ class AddDocument(Struct):
 
 
 def write_document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocument | DeleteDocument | AddDocument:
-    """Return the response body for a write of a key."""
     if isinstance(outcome, PutDone):
         return PutDocument(key, outcome.revision, outcome.created)
     if isinstance(outcome, DeleteDone):
@@ -162,10 +157,7 @@ def check_key(key: str) -> None:
 
 
 def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> bytes:
-    """Return the value from ``value`` or ``value_base64``, exactly one of which must be set.
-
-    Raises Problem (400 or 413).
-    """
+    """Exactly one of ``value`` and ``value_base64`` must be set. Raises Problem (400 or 413)."""
     if (text is None) == (raw is None):
         raise Code.BAD_BODY("expected either value or value_base64")
     value = text.encode("utf-8") if text is not None else raw or b""
@@ -175,10 +167,7 @@ def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> by
 
 
 def lease_number(node: Node, lease: int | str) -> int:
-    """Return the numeric id of a lease.
-
-    ``lease`` is either that id or the id of a Consul session.
-    """
+    """``lease`` is either the numeric id of a lease, or the id of a Consul session."""
     return lease if isinstance(lease, int) else lease_id(node, lease)
 
 

@@ -21,12 +21,8 @@ from minicloud.web.limits import KEPT_CHANGES
 
 
 class ClusterChange(msgspec.Struct, frozen=True):
-    """One change."""
-
-    number: int
-    """Sequence number. It begins at 1 each time the node starts."""
-    at: float
-    """Seconds since the epoch."""
+    number: int  # Sequence number. It begins at 1 each time the node starts.
+    at: float  # Seconds since the epoch.
     kind: str
     node_id: str | None = None
     term: int | None = None
@@ -101,7 +97,6 @@ class ChangeLog:
         self._add("started", node_id=status.node_id)
 
     def check(self) -> None:
-        """Find the changes since the last check."""
         status = self._node.status()
         self._check_election(status)
         self._check_leader(status)
@@ -117,10 +112,8 @@ class ChangeLog:
         self.items.add(ClusterChange(self.items.count + 1, at, kind, node_id, term, suffrage and suffrage.value))
 
     def _check_election(self, status: NodeStatus) -> None:
-        """Record an election if this node is a candidate or has won.
-
-        Ignore pre-votes, which do not raise the term.
-        """
+        # Record an election if this node is a candidate or has won. Ignore pre-votes, which do not
+        # raise the term.
         is_electing = status.state in ("Candidate", "Leader")
         if is_electing and status.term > self._term:
             self._add("election", node_id=status.node_id, term=status.term)

@@ -32,20 +32,14 @@ from minicloud.web.limits import (
     WATCH_S,
 )
 
+# The request header in which this node sends its id when it polls another member. A node polls the
+# other members only while a client is reading its ``/events``. A request with this header does not
+# count as such a client. Otherwise, the members would keep each other polling forever.
 POLLED_BY = "Minicloud-Polled-By"
-"""The request header in which this node sends its id when it polls another member.
-
-A node polls the other members only while a client is reading its ``/events``. A request with this
-header does not count as such a client. Otherwise, the members would keep each other polling
-forever.
-"""
 
 
 class MemberSample(Sample, frozen=True, kw_only=True):
-    """A sample that was fetched from another member.
-
-    This node renumbers the samples as it stores them, in a single sequence for all members.
-    """
+    """This node renumbers the other members' samples, in a single sequence for all members."""
 
     node_id: str
 
@@ -84,13 +78,11 @@ class _Bookmark:
 
     asked_at: float = -inf
     read_at: float = -inf
-    sample: int = 0
-    """The number of the last sample that was read."""
-    change: int = 0
-    """The number of the last change that was read."""
+    sample: int = 0  # The number of the last sample that was read.
+    change: int = 0  # The number of the last change that was read.
     newest_sample_at: float = -inf
+    # The seconds to add to a time on the member's wall clock to get the time on this node's.
     clock_offset_s: float = inf
-    """The seconds to add to a time on the member's wall clock to get the time on this node's."""
     outages: dict[str, Outage] = Factory(dict)
 
 
@@ -120,10 +112,7 @@ class MemberStats:
         self._requests.cancel()
 
     def recent(self, samples: list[MemberSample]) -> list[MemberSample]:
-        """Return the samples that are recent enough to show.
-
-        The age limit is the length of time for which this node keeps its own samples.
-        """
+        """The age limit is the length of time for which this node keeps its own samples."""
         oldest = self._wall_clock() - KEPT_SAMPLES * SAMPLE_INTERVAL_S
         return [sample for sample in samples if sample.at >= oldest]
 
@@ -167,10 +156,7 @@ class MemberStats:
         }
 
     def _read_samples(self, document: _Document, bookmark: _Bookmark, known_until: float) -> None:
-        """Store a member's new samples.
-
-        Samples up to the time ``known_until`` are skipped, because they are stored already.
-        """
+        """Samples up to the time ``known_until`` are skipped, because they are stored already."""
         for sample in document.rates.samples:
             at = round(sample.at + bookmark.clock_offset_s, 3)
             bookmark.sample = sample.number

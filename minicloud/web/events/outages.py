@@ -11,37 +11,23 @@ from minicloud.web.limits import OUTAGE_MEMORY_S
 
 @frozen(order=True)
 class Outage:
-    """A period in which a member is down."""
-
-    since: float
-    """When the outage began, in seconds since the epoch."""
+    since: float  # When the outage began, in seconds since the epoch.
+    # True if this node saw the member up until the time ``since``. If False, the member was already
+    # down when this node first got news of it, so the outage may have begun earlier.
     is_exact: bool
-    """True if this node saw the member up until the time ``since``.
-
-    If False, the member was already down when this node first got news of it, so the outage may
-    have begun earlier.
-    """
 
 
 @define
 class _Known:
-    """A member's last known state.
-
-    If ``outage`` is None, the member was up at the time ``at``. Otherwise, it has been down since
-    the time ``at``.
-    """
+    """The member was up at the time ``at`` if ``outage`` is None, and else has been down since."""
 
     at: float
     outage: Outage | None = None
-    unknown_s: float = 0.0
-    """How long there has been no news of the member, in seconds."""
+    unknown_s: float = 0.0  # How long there has been no news of the member, in seconds.
 
 
 class Outages:
-    """Tracks whether the members are up.
-
-    ``now`` returns a monotonic time in seconds, and ``wall_clock`` returns Unix time.
-    """
+    """``now`` returns a monotonic time in seconds, and ``wall_clock`` returns Unix time."""
 
     def __init__(self, now: Callable[[], float], wall_clock: Callable[[], float]) -> None:
         self._now = now
@@ -79,6 +65,6 @@ class Outages:
                 self._known[node_id] = known
 
     def of(self, node_id: str) -> Outage | None:
-        """Return a member's outage, or None if it is not known to be down."""
+        """Return None if the member is not known to be down."""
         known = self._known.get(node_id)
         return None if known is None else known.outage

@@ -19,8 +19,7 @@ from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.web.listings.earlier_keys import EarlierKeys
 
-Listed: TypeAlias = tuple[str, Record | None]
-"""A key and its record, or a rolled-up prefix and None."""
+Listed: TypeAlias = tuple[str, Record | None]  # A key and its record, or a rolled-up prefix and None.
 
 
 def entries(store: Store | EarlierKeys, keys: KeyRange, delimiter: str) -> Iterator[Listed]:
@@ -47,10 +46,7 @@ def rolled_up_into(key: str, prefix: str, delimiter: str) -> str | None:
 
 
 def beyond(keys: KeyRange, rolled_up: str) -> KeyRange | None:
-    """Skip all keys that begin with ``rolled_up``, and return the rest of the range.
-
-    Return None if no key can follow them.
-    """
+    """Return the range after all keys that begin with ``rolled_up``; None if no key can follow."""
     end = end_of_prefix(rolled_up)
     return None if end is None else evolve(keys, start=max(keys.start, end))
 

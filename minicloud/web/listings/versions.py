@@ -170,7 +170,6 @@ def _add_previous(shown: VersionDocument, store: Store, keys_only: bool) -> None
 
 
 def forgotten_document(each: Forgetting) -> ForgottenDocument:
-    """Return the record of a ``POST /forget`` as a response shows it."""
     return ForgottenDocument(
         key=UNSET if each.is_prefix else each.name,
         prefix=each.name if each.is_prefix else UNSET,

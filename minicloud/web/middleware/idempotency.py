@@ -22,11 +22,11 @@ from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Header
 
-_WHOLE_REQUEST = 0
-"""The number for which ``_request_id`` adds no suffix."""
+_WHOLE_REQUEST = 0  # The number for which ``_request_id`` adds no suffix.
 
 _MAX_KEY_BYTES = 128
 
+# Each route that calls ``propose`` declares this header.
 IDEMPOTENCY_KEY = Header(
     "Idempotency-Key",
     "The same request with the same `Idempotency-Key` is applied only once. "
@@ -34,10 +34,9 @@ IDEMPOTENCY_KEY = Header(
     f"[ -~]{{1,{_MAX_KEY_BYTES}}}",
     (Code.IDEMPOTENCY_KEY_REUSED,),
 )
-"""Each route that calls ``propose`` declares this header."""
 
+# Returns a new hash object. Copying an empty hash object is faster than constructing a new one.
 _new_fingerprint = blake2b(digest_size=16).copy
-"""Returns a new hash object. Copying an empty hash object is faster than constructing a new one."""
 
 _encode_command = msgspec.msgpack.Encoder().encode
 
@@ -59,10 +58,8 @@ def only_once(
 
 
 def was_applied(store: Store, command: RetryableCommand | RenewLease | IdempotentRequest) -> bool:
-    """Return whether the store has already applied a command that :func:`only_once` returned.
-
-    If so, the request is a retry, and the store will only repeat the earlier outcome.
-    """
+    # ``command`` comes from ``only_once``. If it was applied, the request is a retry, and the store
+    # will only repeat the earlier outcome.
     return isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None
 
 
@@ -80,10 +77,7 @@ class RememberedSteps:
 
     @property
     def has_key(self) -> bool:
-        """Whether the request has an ``Idempotency-Key``.
-
-        Without an idempotency key, the store does not remember the request's outcomes.
-        """
+        """Without an ``Idempotency-Key``, the store does not remember the request's outcomes."""
         return self._key is not None
 
     @cached_property
@@ -94,10 +88,8 @@ class RememberedSteps:
         return fingerprint.digest()
 
     def wrap(self, command: RetryableCommand, number: int) -> RetryableCommand | IdempotentRequest:
-        """Return the command to propose as step ``number``, counted from 1.
-
-        If another attempt has used that number for a different command, the outcome is KeyReused.
-        """
+        # Return the command to propose as step ``number``, counted from 1. If another attempt has
+        # used that number for a different command, the outcome is KeyReused.
         if self._key is None:
             return command
         of_command = _new_fingerprint()
@@ -106,10 +98,8 @@ class RememberedSteps:
         return IdempotentRequest(_request_id(self._request, self._key, number), fingerprint, command)
 
     def wrap_final(self, command: RetryableCommand) -> RetryableCommand | IdempotentRequest:
-        """Return the command to propose as the final step.
-
-        The fingerprint covers only the request, so every attempt gets the outcome of the first one.
-        """
+        # The fingerprint covers only the request, so every attempt gets the outcome of the first
+        # one.
         if self._key is None:
             return command
         return IdempotentRequest(_request_id(self._request, self._key, _WHOLE_REQUEST), self._fingerprint, command)
@@ -121,14 +111,11 @@ class RememberedSteps:
         return locks.setdefault(_request_id(self._request, self._key, _WHOLE_REQUEST), DeferredLock())
 
     def final_outcome(self, store: Store) -> Outcome | None:
-        """Return the stored outcome of the final step, or None if the request is not finished."""
+        """Return None if the request is not finished."""
         return self.outcome_of(store, _WHOLE_REQUEST)
 
     def outcome_of(self, store: Store, number: int) -> Outcome | None:
-        """Return the stored outcome of step ``number``, or None.
-
-        Raises Problem (422) if a different request has used the same idempotency key.
-        """
+        """Raises Problem (422) if a different request has used the same idempotency key."""
         if self._key is None:
             return None
         request_id = _request_id(self._request, self._key, number)
@@ -141,10 +128,8 @@ class RememberedSteps:
 
 
 def key_of_part(request: KvRequest, number: int) -> bytes | None:
-    """Return the ``Idempotency-Key`` for one part of a request, such as a batch of an import.
-
-    Each part needs its own key, because a follower may forward it as a separate request.
-    """
+    # Each part of a request, such as a batch of an import, needs its own ``Idempotency-Key``,
+    # because a follower may forward it as a separate request.
     idempotency_key = request.headers.get(b"idempotency-key")
     if idempotency_key is None or not number:
         return idempotency_key

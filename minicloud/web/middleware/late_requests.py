@@ -26,12 +26,10 @@ from minicloud.http.problems import Code
 from minicloud.node.node import Node
 from minicloud.web.routing import Header
 
+# A node that has lost its leader closes a connection after this many seconds of silence. If the
+# node is off the network, all its connections have been silent for longer than this by the time it
+# notices the loss. Clients that still reach the node, and keep using it, stay connected.
 SILENT_S = 2.0
-"""A node that has lost its leader closes a connection after this many seconds of silence.
-
-If the node is off the network, all its connections have been silent for longer than this by the
-time it notices the loss. Clients that still reach the node, and keep using it, stay connected.
-"""
 
 SENT_AFTER = Header(
     "Minicloud-Sent-After",

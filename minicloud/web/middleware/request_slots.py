@@ -35,8 +35,7 @@ class RequestSlots:
         here = "on this node; try again, or ask another node."
         of_one_address = connections * SHARE_OF_ONE_ADDRESS * LASTING_SHARE
         lasting = Slots(of_one_address, f"streams and waits from your address are open {here}", owner, per_address=True)
-        self.lasting = lasting
-        """The limit on all streams and waits of one client address together."""
+        self.lasting = lasting  # The limit on all streams and waits of one client address together.
         self.exports = QueuedSlots(MAX_EXPORTS, f"clients read many keys {here}", owner, reactor, EXPORT_PATIENCE_S)
         self.imports = Slots(MAX_IMPORTS, f"imports are in progress {here}", owner)
         self.large_applies = Slots(MAX_LARGE_APPLIES, "large applies or copies are in progress; try again.", owner)
@@ -66,7 +65,6 @@ class WatchSlots(Slots):
         self._refused_at = 0.0
 
     def take(self, request: Request, may_exceed: bool = False) -> None:
-        """See Slots."""
         try:
             super().take(request, may_exceed)
         except Problem:

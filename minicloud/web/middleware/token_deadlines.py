@@ -29,10 +29,8 @@ class TokenDeadlines:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._deadlines_s: dict[bytes, float] = {}
-        """Maps the hash of a secret to its deadline."""
-        self._checked_s = 0.0
-        """The Unix time of the last call of ``has_any_just_passed``."""
+        self._deadlines_s: dict[bytes, float] = {}  # Maps the hash of a secret to its deadline.
+        self._checked_s = 0.0  # The Unix time of the last call of ``has_any_just_passed``.
 
     def learn(self, digest: bytes, secret: bytes) -> None:
         """Remember the deadline in a valid secret, if it has one."""

@@ -1,7 +1,4 @@
-"""Parses the manual's Markdown.
-
-The pages and the search index share this, so their anchors agree.
-"""
+"""Parses the Markdown for both the pages and the search index, so that their anchors agree."""
 
 from __future__ import annotations
 
@@ -13,12 +10,10 @@ if TYPE_CHECKING:
     from markdown_it import MarkdownIt
     from markdown_it.token import Token
 
+# Matches the ``<picture>`` element with which GitHub chooses between a light and a dark picture.
+# This element and ``<sup>`` exponents are the only HTML that is interpreted. Any other HTML in the
+# docs is shown as plain text.
 _PICTURE = re.compile(r'^<picture>.*?<img src="([^"]+)" alt="([^"]*)".*?</picture>', re.DOTALL | re.MULTILINE)
-"""Matches the ``<picture>`` element with which GitHub chooses between a light and a dark picture.
-
-This element and ``<sup>`` exponents are the only HTML that is interpreted. Any other HTML in the
-docs is shown as plain text.
-"""
 
 _EXPONENT = re.compile(r"<sup>(\d+)</sup>")
 _RAISED = str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")

@@ -1,7 +1,4 @@
-"""``GET /openapi.json``: describes all routes in the OpenAPI format, version 3.1.
-
-Everything comes from the routes' declarations.
-"""
+"""``GET /openapi.json``: describes all routes in OpenAPI 3.1, from their declarations alone."""
 
 from __future__ import annotations
 
@@ -31,19 +28,16 @@ _SCHEMAS = "#/components/schemas/"
 _PROBLEM = "#/components/responses/Problem"
 
 _TEXT = {"type": "string"}
+
+# The schema of an event stream. It names no type, because some tools would apply the type to the
+# whole stream, and others to each event.
 _EVENTS = {"description": "Server-sent events."}
-"""The schema of an event stream.
 
-It names no type, because some tools would apply the type to the whole stream, and others to each
-event.
-"""
+# The schema of raw bytes. OpenAPI 3.1 does not require one, but without it, client generators omit
+# the body or the whole operation.
 _BINARY = {"type": "string", "format": "binary"}
-"""The schema of raw bytes.
 
-OpenAPI 3.1 does not require one, but without it, client generators omit the body or the whole
-operation.
-"""
-
+# The errors that every route can return.
 _ALWAYS = (
     Code.BAD_CONDITION,
     Code.BAD_REQUEST,
@@ -55,19 +49,16 @@ _ALWAYS = (
     Code.INTERNAL_ERROR,
     Code.OVERLOADED,
 )
-"""The errors that every route can return."""
 
+# Matches a class definition: its first line, and the indented lines that follow.
 _CLASS = re.compile(r"\nclass (?P<name>\w+).*:(?:\n+ .*)+")
-"""Matches a class definition: its first line, and the indented lines that follow."""
 
 
 def _first_paragraph(docstring: str) -> str:
-    """Return the first paragraph of a docstring, as one line."""
     return " ".join(docstring.partition("\n\n")[0].split())
 
 
 def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
-    """Yield the parameters of a route: in its path, its query string and its header."""
     for name in re.findall("{(.*)}", declared.template):
         yield {"name": name, "in": "path", "required": True, "schema": (LEASE if name == "lease" else KEY).schema}
     for name, each in ({} if declared.options is None else options_of(declared.options)).items():
@@ -88,10 +79,7 @@ def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
 
 
 def _for_generators(part: Any) -> Any:
-    """Return a part of the OpenAPI document, adapted for tools that generate client code.
-
-    The document would be valid without these changes, but some generators need them.
-    """
+    """The document would be valid without these changes, but some client generators need them."""
     if isinstance(part, list):
         return [_for_generators(each) for each in part]
     if not isinstance(part, dict):
@@ -165,11 +153,9 @@ def _own_docs(struct: type[msgspec.Struct]) -> Iterator[tuple[str, str]]:
 
 
 def _statements(struct: type[msgspec.Struct]) -> list[ast.stmt]:
-    """Return the statements in the body of a class, or an empty list if there is no source file.
-
-    The class is found with a regular expression. ``inspect.getsource(struct)`` would parse the
-    whole module once for each class, which would stall the node.
-    """
+    # The class is found with a regular expression. ``inspect.getsource(struct)`` would parse the
+    # whole module once for each class, which would stall the node. Without a source file, the
+    # result is empty.
     try:
         source = inspect.getsource(sys.modules[struct.__module__])
     except OSError:
@@ -204,14 +190,10 @@ class Description:
         self._schemas: dict[str, Any] = {}
 
     def encode(self) -> bytes:
-        """Return the description as JSON.
-
-        Double backticks from docstrings become single ones, for Markdown.
-        """
+        """Double backticks from docstrings become single ones, for Markdown."""
         return json_line(self.document()).replace(b"``", b"`")
 
     def document(self) -> dict[str, Any]:
-        """Return the whole description."""
         problem = {"description": "An error", "content": self._content((ProblemDocument,), PROBLEM_TYPE)}
         document: dict[str, Any] = _for_generators(
             {
@@ -265,10 +247,8 @@ class Description:
         return responses
 
     def _implied(self, declared: Declaration) -> Iterator[Answer]:
-        """Yield the errors that a route can return although its declaration does not list them.
-
-        These errors follow from the route's access level, method, options, headers and body.
-        """
+        # Yield the errors that a route's declaration does not list, but that follow from its access
+        # level, method, options, headers and body.
         yield from _ALWAYS
         if declared.access in self._guarded:
             yield from (Code.UNAUTHORIZED, Code.FORBIDDEN, Code.NOT_CAUGHT_UP)
@@ -288,11 +268,8 @@ class Description:
             yield Code.UNSUPPORTED_MEDIA_TYPE
 
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
-        """Return OpenAPI's ``content`` map, with one entry per content type.
-
-        The entries keep the order of the route's declaration, because generated clients use only
-        the first content type.
-        """
+        # The content types keep the order of the route's declaration, because generated clients use
+        # only the first.
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
         content: dict[str, Any] = {}
         for each in returned:
@@ -303,10 +280,7 @@ class Description:
         return content
 
     def _schema(self, described: Any) -> dict[str, Any]:
-        """Return the schema of a type.
-
-        Add the schemas of the structs that it uses to ``self._schemas``.
-        """
+        """Also add the schemas of the structs that the type uses to ``self._schemas``."""
         (schema,), structs = msgspec.json.schema_components((described,), ref_template=_SCHEMAS + "{name}")
         for struct in _structs_in(msgspec.inspect.type_info(described)):
             name = struct.cls.__name__

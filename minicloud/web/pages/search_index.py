@@ -16,17 +16,14 @@ if TYPE_CHECKING:
     from markdown_it import MarkdownIt
     from markdown_it.token import Token
 
+# Code blocks are matched only to skip them, because a comment in them looks like a heading.
 _HEADING_OR_CODE = re.compile(r"^(?P<fence>`{3,}).*?^(?P=fence)|^(?P<heading>#{1,6}) ", re.DOTALL | re.MULTILINE)
-"""Code blocks are matched only to skip them, because a comment in them looks like a heading."""
 
+# A list item that has only links within its page. A table of contents repeats the headings, so it
+# would be found next to each of them.
 _CONTENTS_LINE = re.compile(r"^ *- (?:\[[^]\n]*\]\(#[^)\n]*\)[:, ]*)+\r?$", re.MULTILINE)
-"""A list item that has only links within its page.
 
-A table of contents repeats the headings, so it would be found next to each of them.
-"""
-
-_GZIP_FORMAT = 16 + zlib.MAX_WBITS
-"""The value of ``wbits`` with which zlib writes gzip's header and trailer."""
+_GZIP_FORMAT = 16 + zlib.MAX_WBITS  # The value of ``wbits`` with which zlib writes gzip's header and trailer.
 
 
 class Section(msgspec.Struct, frozen=True):
@@ -52,10 +49,9 @@ class SearchIndex:
     """
 
     def __init__(self, texts: Mapping[str, str], titles: Mapping[str, str], reference: Collection[str]) -> None:
-        self.file: StaticFile | None = None
-        """The index, after the last step."""
+        self.file: StaticFile | None = None  # The index, after the last step.
+        # The steps that remain. All requests share them, so each step runs only once.
         self.steps = self._build(texts, titles, reference)
-        """The steps that remain. All requests share them, so each step runs only once."""
 
     def _build(self, texts: Mapping[str, str], titles: Mapping[str, str], reference: Collection[str]) -> Iterator[None]:
         parser = new_parser()
@@ -107,10 +103,8 @@ def _sections(parser: MarkdownIt, name: str, title: str, text: str, *, is_refere
 
 
 def _names_in_tables(tokens: list[Token]) -> Iterator[str]:
-    """Yield the first cell of each row of a table, and the code in each cell that has no prose.
-
-    A link in a later column is left out, because its target explains that name.
-    """
+    # Yield the first cell of each row of a table, and the code in each cell that has no prose. A
+    # link in a later column is left out, because its target explains that name.
     for before, cell, content in zip(tokens, tokens[1:], tokens[2:], strict=False):
         if cell.type != "td_open":
             continue

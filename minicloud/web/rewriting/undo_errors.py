@@ -17,11 +17,7 @@ from minicloud.web.site import Site
 
 
 async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -> Problem:
-    """Return the error for an undo that cannot take back everything.
-
-    The error is a 409 if a key has changed or is in use, and otherwise a 410. Both name the
-    keys.
-    """
+    # The error is a 409 if a key has changed or is in use, and otherwise a 410. Both name the keys.
     advice = _advice(plan)
     fields: dict[str, Any] = {
         "keys": left_out_keys(plan),
@@ -45,7 +41,6 @@ async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -
 
 
 async def _reach(site: Site, request: KvRequest[UndoOptions], plan: EditPlan, key: str | None) -> Reach:
-    """Return how far back the history goes for the keys of this undo."""
     if request.options.named_revisions and key is not None:
         reach = await reach_of(site, request, key, is_prefix=False)
     else:
@@ -64,11 +59,7 @@ def names_only_empty_revisions(plan: EditPlan, options: UndoOptions) -> bool:
 
 
 def _advice(plan: EditPlan) -> str:
-    """Return the closing sentences of the error message for an undo that cannot be carried out.
-
-    If some keys could be reverted, the text suggests the parameter ``partial``, which reverts only
-    those keys.
-    """
+    """If some keys could be reverted, the advice suggests the parameter ``partial``."""
     if not plan.edits:
         return "Nothing was changed."
     keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"
@@ -98,12 +89,10 @@ def _what_is_unknown(plan: EditPlan, author: str) -> str:
 
 
 def empty_revisions(plan: EditPlan) -> str:
-    """Return the sentence for an undo of revisions that have nothing to take back."""
     return f"No permanent key was changed by {_revisions_text(plan.empty_revisions)}."
 
 
 def unchecked_changes(plan: EditPlan, author: str) -> str:
-    """Return the remark that the history may have lost some of the author's changes."""
     lost = []
     if count := len(plan.unchecked):
         keys = "1 key" if count == 1 else f"{count} keys"
@@ -114,7 +103,6 @@ def unchecked_changes(plan: EditPlan, author: str) -> str:
 
 
 def lost_changes(what: str, author: str) -> str:
-    """Return the remark that the history has lost ``what``, which the author may have written."""
     return f"The history has lost {what}. If {author!r} has made any of those changes, they stay."
 
 

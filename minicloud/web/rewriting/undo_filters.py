@@ -46,11 +46,8 @@ def permitted_keys(token: Token, found: RevisionKeys, *, is_dry_run: bool) -> St
 
 
 def unblock_own_writes(store: Store, plan: EditPlan, own_revisions: list[int]) -> Steps[EditPlan]:
-    """Return a plan whose ``left_out`` lacks the keys that this undo itself has already written.
-
-    A large undo writes its edits in several revisions, which are listed in ``own_revisions``. The
-    keys written there have been reverted, and that write must not count as a conflicting change.
-    """
+    # A large undo writes its edits in several revisions, ``own_revisions``. The keys written there
+    # have been reverted, and that write must not count as a conflicting change in ``left_out``.
     left_out = yield from _filtered(plan.left_out, lambda each: not _is_written_in(store, each.key, own_revisions))
     return evolve(plan, left_out=left_out)
 
@@ -61,11 +58,9 @@ def without_later_changes(store: Store, plan: EditPlan, seen_revision: int) -> S
 
 
 def without_keys_in_use_at_dry_run(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[EditPlan]:
-    """Return a plan that also leaves out the keys that were in use at the dry run.
-
-    Such a key may have expired or been released since. The undo would now create it, although the
-    dry run did not show that edit. Keys that have changed since the dry run are left out, too.
-    """
+    # A key that was in use at the dry run may have expired or been released since. The undo would
+    # now create it, although the dry run did not show that edit. Keys that have changed since the
+    # dry run are left out, too.
     lists_each_key = shown.outline is not None and shown.outline.in_use is not None
 
     def obstacle(edit: Edit) -> LeftOut | None:
@@ -81,14 +76,9 @@ def without_keys_in_use_at_dry_run(store: Store, plan: EditPlan, shown: ShownPla
 
 
 def with_unknown_keys(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[EditPlan]:
-    """Return a plan that lists a key as unknown if its history may have lost a write.
-
-    Only losses since the dry run count.
-
-    This concerns an undo of one author's writes. If the history has dropped one of those writes, we
-    cannot tell which key it changed. So list every candidate. A deleted key may be missing from
-    that list, because the history may not even have its name any more.
-    """
+    # For an undo of one author's writes: if the history has dropped one of them since the dry run,
+    # we cannot tell which key it changed. So list every candidate as unknown. A deleted key may be
+    # missing from that list, because the history may not even have its name any more.
     if shown.outline is None or count_author_keys(plan, shown.revision) >= shown.outline.author_key_count:
         return plan
     candidates = yield from _filtered(plan.unchecked, lambda key: _change_after(store, key, shown.revision) is not None)
@@ -98,10 +88,8 @@ def with_unknown_keys(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[E
 
 
 def left_out_by_finished_undo(store: Store, plan: EditPlan, own_revisions: list[int]) -> Steps[EditPlan]:
-    """Return a plan whose ``left_out`` lists the keys that a finished partial undo did not change.
-
-    If a key still needs an edit, and the undo has not written it, then the undo has left it out.
-    """
+    # If a key still needs an edit, and the finished partial undo has not written it, then the undo
+    # has left it out.
     unwritten = yield from _filtered(plan.edits, lambda edit: not _is_written_in(store, edit.key, own_revisions))
     return (yield from without_later_changes(store, evolve(plan, edits=unwritten), plan.at))
 
@@ -121,7 +109,6 @@ def _leaving_out(store: Store, plan: EditPlan, obstacle: Callable[[Edit], LeftOu
 
 
 def _change_after(store: Store, key: str, revision: int) -> LeftOut | None:
-    """If the key was last changed after ``revision``, return that change. Otherwise return None."""
     versions = versions_of(store, key)
     if not versions or versions[0].revision <= revision:
         return None
@@ -133,7 +120,6 @@ def _is_written_in(store: Store, key: str, revisions: list[int]) -> bool:
 
 
 def _filtered(items: list[T], is_kept: Callable[[T], bool]) -> Steps[list[T]]:
-    """Filter a list, and yield regularly while doing so."""
     kept = []
     for start in range(0, len(items), plans.STEP_KEYS):
         kept += [item for item in items[start : start + plans.STEP_KEYS] if is_kept(item)]

@@ -29,8 +29,7 @@ from minicloud.web.rights import check_read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 
-MAX_SHOWN_WAITERS = 20
-"""How many waiters of each lock are shown, so that a page stays small."""
+MAX_SHOWN_WAITERS = 20  # How many waiters of each lock are shown, so that a page stays small.
 
 
 class WaiterDocument(msgspec.Struct):
@@ -74,8 +73,6 @@ class LocksDocument(msgspec.Struct):
 
 @frozen
 class ListLocksOptions(ReadOptions):
-    """The options of GET /locks."""
-
     prefix: str = option(PART_OF_KEY, "Only locks whose keys begin with this.", "")
     limit: int = option(integer(1, MAX_PAGE_ITEMS), "Locks per page.", DEFAULT_PAGE_ITEMS)
     cursor: str = option(PART_OF_KEY, "The `next_cursor` of the previous page.", "")

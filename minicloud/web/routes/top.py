@@ -16,17 +16,13 @@ from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.web.traffic.tally import Tally, TopRowDocument
 
-MAX_OBSERVERS = 4
-"""How many clients may count at the same time. Each of them slows every request down."""
+MAX_OBSERVERS = 4  # How many clients may count at the same time. Each of them slows every request down.
 
-OPEN_REQUESTS_A_STEP = 500
-"""Counting so many takes a few milliseconds. A node may have thousands of watches."""
+OPEN_REQUESTS_A_STEP = 500  # Counting so many takes a few milliseconds. A node may have thousands of watches.
 
 
 @frozen
 class TopOptions(QueryOptions):
-    """The options of GET /top."""
-
     # The shipped nginx.conf allows a slow response only if the parameter has this name.
     wait_s: float = option(TIMEOUT, "How long to count. By default 3 seconds.", 3.0, name="wait")
 

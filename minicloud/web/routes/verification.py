@@ -19,8 +19,6 @@ from minicloud.web.writing.proposing import catch_up_as_leader, on_leader
 
 @frozen
 class VerifyOptions(ClusterOptions):
-    """The options of POST /raft/verify."""
-
     problems: ClassVar = (*CHANGE_PROBLEMS, Code.READ_TIMEOUT)
 
     forward: bool = option(FLAG, "Ignored: this request is always forwarded to the leader.", default=False)

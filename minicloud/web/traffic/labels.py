@@ -22,6 +22,7 @@ MAX_SHOWN_KEY_CHARACTERS = 200
 
 _KEY = "{key}"
 
+# The routes that take a key or a prefix in their query, and the parameters for it.
 _KEY_PARAMETERS = {
     "/apply": ("prefix",),
     "/copy": ("source",),
@@ -33,16 +34,15 @@ _KEY_PARAMETERS = {
     "/undo": ("key", "prefix"),
     "/watch": ("key", "prefix"),
 }
-"""The routes that take a key or a prefix in their query, and the parameters for it."""
 
+# These change what a request costs, so their names are shown. Their values never are.
 _SHOWN_PARAMETERS = frozenset(
     {"at", "contains", "contains_in_header", "count", "dry_run", "in_values"}
     | {"index", "initial", "keys", "keys_only", "recurse", "wait"}
 )
-"""These change what a request costs, so their names are shown. Their values never are."""
 
+# Matches a token, or a parameter that a typo has made part of a key: ``/v1/kv/db&token=…``.
 _SECRET_IN_KEY = re.compile(r"[?&;][\w-]+=|token=|mc_[0-9a-f]{32}", re.IGNORECASE)
-"""Matches a token, or a parameter that a typo has made part of a key: ``/v1/kv/db&token=…``."""
 
 
 def pattern_and_key(request: Request) -> tuple[str, str]:
@@ -77,10 +77,7 @@ def _parameters(query: bytes) -> dict[str, str]:
 
 
 def label(node: Node, pattern: str, key: str, *, has_several_keys: bool) -> str:
-    """Put a key into its pattern.
-
-    An ellipsis marks a key that is cut, or that stands for several.
-    """
+    # Put a key into its pattern. An ellipsis marks a key that is cut, or that stands for several.
     ends = [MAX_SHOWN_KEY_CHARACTERS]
     if secret := _SECRET_IN_KEY.search(key):
         ends.append(secret.start())

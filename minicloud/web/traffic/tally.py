@@ -22,20 +22,15 @@ from minicloud.web.forwarding.relay import FORWARDED_FROM
 from minicloud.web.middleware.access import AccessControl
 from minicloud.web.traffic.labels import label, pattern_and_key
 
-MAX_KINDS = 500
-"""Further kinds of request share a row, so that clients cannot fill the node's memory."""
+MAX_KINDS = 500  # Further kinds of request share a row, so that clients cannot fill the node's memory.
 
-MAX_FOLDERS = 500
-"""How many folders are counted separately, in all kinds together."""
+MAX_FOLDERS = 500  # How many folders are counted separately, in all kinds together.
 
-MAX_FOLDERS_OF_KIND = 25
-"""How many folders of one kind are counted separately, in order to find the busiest."""
+MAX_FOLDERS_OF_KIND = 25  # How many folders of one kind are counted separately, in order to find the busiest.
 
-SHOWN_FOLDERS = 5
-"""The busiest folders of a kind keep their rows. The others are merged into one."""
+SHOWN_FOLDERS = 5  # The busiest folders of a kind keep their rows. The others are merged into one.
 
-HANDSHAKE_FAILED = 525
-"""The status under which failed TLS handshakes are counted. Clients accept only a number there."""
+HANDSHAKE_FAILED = 525  # The status under which failed TLS handshakes are counted. Clients accept only a number there.
 
 
 class TopRowDocument(msgspec.Struct, kw_only=True):
@@ -76,8 +71,7 @@ class _Kind(NamedTuple):
 @define
 class _Row:
     is_forwarded: bool
-    key: str
-    """The only key so far, or else the deepest folder that contains all keys."""
+    key: str  # The only key so far, or else the deepest folder that contains all keys.
     has_several_keys: bool = False
     busy_s: float = 0.0
     busy_s_by_address: defaultdict[str, float] = field(factory=lambda: defaultdict(float))
@@ -100,7 +94,6 @@ class _Row:
             self.busy_s_by_address[address] += busy_s
 
     def merge(self, other: _Row) -> None:
-        """Add the row of another folder to this one."""
         self.add_key(other.key)
         for address, busy_s in other.busy_s_by_address.items():
             self.add_address(address, busy_s)
@@ -112,13 +105,11 @@ class _Row:
 
 
 class Tally:
-    """The rows for one ``GET /top``."""
-
     def __init__(self, node: Node, access: AccessControl) -> None:
         self._node = node
         self._access = access
+        # The rows of each kind by folder. None stands for all folders beyond the limits.
         self._rows: defaultdict[_Kind, dict[str | None, _Row]] = defaultdict(dict)
-        """The rows of each kind by folder. None stands for all folders beyond the limits."""
         self._row_count = 0
 
     def add_work(self, served: Mapping[Request | FailedHandshake, Usage], seconds: float) -> None:
@@ -164,17 +155,13 @@ class Tally:
         return sorted(documents, key=lambda row: (row.busy_seconds, row.open), reverse=True)
 
     def _is_hidden(self, request: Request) -> bool:
-        """Return whether a request is an observer, or the envelope of forwarded writes.
-
-        Both are hidden. The envelope's time belongs to the writes in it.
-        """
+        # Observers are hidden, and so is the envelope of forwarded writes: its time belongs to the
+        # writes in it.
         return request.route == "/top?wait" or (request.route == BATCH_PATH and self._is_forwarded(request))
 
     def _is_forwarded(self, request: Request) -> bool:
-        """Return whether a follower has forwarded the request.
-
-        Any client could send the header. So in a cluster with a secret, only members are believed.
-        """
+        # Any client could send the header. So in a cluster with a secret, only members are
+        # believed.
         if FORWARDED_FROM not in request.headers:
             return False
         return request.is_inner or request.is_from_member or not self._access.member_proofs

@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from minicloud.web.request import KvRequest
     from minicloud.web.site import Site
 
+# Each route that changes permanent keys declares this header.
 NOTE = Header(
     "Minicloud-Note",
     f"Why this change is made, for the history: up to {MAX_NOTE_CHARACTERS} characters, as percent-encoded UTF-8.",
     "(?:[^%]|%[0-9A-Fa-f]{2})*",
     (),
 )
-"""Each route that changes permanent keys declares this header."""
 
 # These names cannot collide with a token's name, which never contains parentheses.
 _ADMINISTRATOR = Attribution("(admin)")
@@ -39,19 +39,17 @@ _ANONYMOUS = Attribution("(anonymous)")
 
 _AUTHOR_PATTERN = r"[A-Za-z0-9._-]{1,64}|\(admin\)|\(anonymous\)"
 
+# The type of a query parameter that names an author.
 AUTHOR = OptionKind(
     "the name of a token, (admin) or (anonymous)",
     lambda text: text if re.fullmatch(_AUTHOR_PATTERN, text) else None,
     matching(_AUTHOR_PATTERN, examples=["deploy"]),
 )
-"""The type of a query parameter that names an author."""
 
 
 def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
-    """Return the author and the note of a command, and mark its request as submitted.
-
-    Call this just before proposing the command. Raises Problem (400).
-    """
+    # Call this just before proposing the command: it marks the request as submitted. Raises Problem
+    # (400).
     request.is_submitted = True
     attribution = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
     if request.token is not None:

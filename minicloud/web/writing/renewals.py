@@ -27,8 +27,8 @@ from minicloud.web.writing.attributions import attribution_of
 
 _WITHOUT_RESPONSE = (Code.OUTCOME_UNKNOWN, Code.LEADER_UNREACHABLE)
 
+# The lease is renewed, or it has ended. Either is true whatever became of the first attempt.
 _CONCLUSIVE = (HTTPStatus.OK, HTTPStatus.NOT_FOUND)
-"""The lease is renewed, or it has ended. Either is true whatever became of the first attempt."""
 
 
 def forward_renewal(
