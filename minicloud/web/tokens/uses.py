@@ -10,7 +10,6 @@ A request only adds its token to a set. Each node keeps the times in its memory,
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -40,7 +39,7 @@ SAVE_MS = 12 * 3600 * 1000
 # How often a node notes the time of the recent uses.
 TICK_S = 1.0
 
-# The shortest time between two attempts to save, so that one entry covers many tokens.
+# The pause after a report to the leader, and after a failed attempt to log uses.
 SAVE_PAUSE_S = 3.0
 
 # A list of tokens waits this long for a silent member. Clients try another node after 2 s.
@@ -87,19 +86,27 @@ class TokenUses:
         """Return the Unix time of the last use that this node knows of, or 0."""
         return max(token.used_ms, self._used_ms.get(token.create_revision, 0))
 
-    def document(self) -> UsesDocument:
+    def _document(self) -> UsesDocument:
         self._note_recent()
         return UsesDocument(self._node.node_id, list(self._used_ms.items()), bool(self._settings.auth_reads))
 
-    def merge(self, document: UsesDocument) -> None:
+    def answer(self, other: UsesDocument) -> UsesDocument:
+        """Take part in an exchange that another member has begun."""
+        self._merge(other)
+        own = self._document()
+        self._save_if_due()
+        return own
+
+    def _merge(self, document: UsesDocument) -> None:
         for token_id, used_ms in document.uses:
             self._used_ms[token_id] = max(used_ms, self._used_ms.get(token_id, 0))
 
     async def gather(self) -> list[str]:
         """Learn what all members know. Return each reason why uses may still be missing."""
         others = [each for each in self._node.committed_configuration.members if each.node_id != self._node.node_id]
-        own = self.document()
+        own = self._document()
         answers = await gatherResults([Deferred.fromCoroutine(self._exchange(each, own)) for each in others])
+        self._save_if_due()  # A restart should not forget a first use that a list has shown.
         gaps = [
             f"{member.node_id} is down, or runs an older version"
             for member, answer in zip(others, answers, strict=True)
@@ -129,7 +136,7 @@ class TokenUses:
             return None
         if answer.node_id != member.node_id:
             return None
-        self.merge(answer)
+        self._merge(answer)
         return answer
 
     def _note_recent(self) -> None:
@@ -148,8 +155,12 @@ class TokenUses:
 
     def _tick(self) -> None:
         self._note_recent()
+        self._save_if_due()
+
+    def _save_if_due(self) -> None:
         node = self._node
-        if self._now() < self._next_save_s or node.cluster_format < ROTATION_FORMAT or node.is_behind:
+        is_ready = self._ticks.is_running and node.cluster_format >= ROTATION_FORMAT and not node.is_behind
+        if not is_ready or self._now() < self._next_save_s:
             return
         unsaved = [token for token in node.store.tokens if self._is_unsaved(token)]
         if node.leader_id == node.node_id:
@@ -164,10 +175,11 @@ class TokenUses:
 
     async def _report(self, leader: Member) -> None:
         self._next_save_s = self._now() + SAVE_PAUSE_S
-        await self._exchange(leader, self.document())
+        await self._exchange(leader, self._document())
 
     async def _save(self, tokens: list[Token]) -> None:
-        self._next_save_s = self._now() + SAVE_PAUSE_S
         uses = tuple((token.create_revision, self.last_ms(token)) for token in tokens)
-        with suppress(NodeError):  # A later tick tries again.
+        try:
             await self._node.propose(RecordUses(max(1, int(self._node.wall_s() * 1000)), uses), DEFAULT_TIMEOUT_S)
+        except NodeError:
+            self._next_save_s = self._now() + SAVE_PAUSE_S

@@ -286,6 +286,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "outcomes_forgotten_after_a_minute": (9, "a write counts once"),
     "late_restore_is_carried_out": (1, "no restore takes effect after it was refused or repeated"),
     "unapplied_revocations_ignored": (12, "a revoked token changes nothing"),
+    "edit_misses_waiting_commands": (12, "a revoked token changes nothing"),
     "token_checked_only_on_arrival": (82, "a revoked token sees no later write"),
     "granted_lock_is_refused": (22, "a write ahead of a revocation gets its outcome"),
 }

@@ -55,6 +55,16 @@ def test_only_the_first_use_and_one_in_half_a_day_are_logged(world, node, monkey
     assert saved_after_a_read() > first_ms + SAVE_MS
 
 
+def test_a_first_use_is_saved_as_soon_as_a_list_shows_it(world, node):
+    record_uses(world)
+    world.ask("GET", "/kv/a", new_token(world, "app"), node="other")
+    assert listed(world, node)["app"]["last_used"]
+    until_s = world.clock.seconds() + TICK_S / 10
+    while world.clock.seconds() < until_s:
+        world.pump()
+    assert world.node().store.tokens.get("app").used_ms
+
+
 def test_no_token_is_called_unused_while_a_member_is_silent(world):
     new_token(world, "app")
     silent = world.id_of("other")
