@@ -4,6 +4,7 @@ import errno
 import socket
 import sys
 
+import httpx
 import pytest
 
 from minicloud.client import Client, Unavailable
@@ -30,7 +31,7 @@ def raise_in(monkeypatch, owner, name, error):
     errors = [error]
 
     def interrupted(*arguments):
-        if errors and sys._getframe(1).f_globals["__name__"].startswith("minicloud."):
+        if errors and sys._getframe(1).f_globals["__name__"].startswith(("minicloud.", "httpcore.")):
             raise errors.pop()
         return original(*arguments)
 
@@ -65,6 +66,30 @@ def test_a_call_ends_with_the_error_and_the_next_call_works(serve, monkeypatch, 
 def test_so_does_the_wait_for_an_event(events, monkeypatch, error):
     raise_in(monkeypatch, socket.socket, "recv", error)
     assert reaches_program(error, lambda: next(events))
+
+
+@pytest.mark.parametrize("error", ERRORS, ids=repr)
+@pytest.mark.parametrize(("owner", "name"), [(socket, "create_connection"), (socket.socket, "recv")])
+def test_so_does_a_call_through_httpx(serve, monkeypatch, owner, name, error):
+    with Client([serve(OK, OK).url, serve(OK).url], timeout_s=TIMEOUT_S, transport=httpx.HTTPTransport()) as kv:
+        raise_in(monkeypatch, owner, name, error)
+        assert reaches_program(error, lambda: kv.get("k"))
+        assert kv["k"] == b"value"
+
+
+@pytest.mark.parametrize("error", ERRORS, ids=repr)
+def test_so_does_the_wait_for_an_event_through_httpx(serve, monkeypatch, error):
+    servers = [serve(CHUNKED + b"7\r\nid: 4\n\n\r\n").url, serve(OK).url]
+    with Client(servers, timeout_s=TIMEOUT_S, transport=httpx.HTTPTransport()) as kv, kv.watch() as events:
+        raise_in(monkeypatch, socket.socket, "recv", error)
+        assert reaches_program(error, lambda: next(events))
+
+
+def test_the_timeout_of_a_socket_of_httpx_is_a_failed_attempt():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        server = f"127.0.0.1:{silent.getsockname()[1]}"
+        with Client(server, timeout_s=0.2, transport=httpx.HTTPTransport()) as kv, pytest.raises(Unavailable):
+            kv.get("k")
 
 
 def test_even_if_the_handler_has_closed_the_watch(events, monkeypatch):
