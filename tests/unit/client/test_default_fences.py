@@ -389,7 +389,14 @@ def test_a_holder_may_change_the_value_of_its_lock_or_renew_it_by_hand(node):
     assert node.fence_of(WRITES["put"], kv, ttl=5, fence="k:3") == "k:3"
 
 
-def test_neither_can_a_job_store_a_value_under_the_name_of_its_lock(node, in_job):
+def test_a_holder_may_import_an_export_that_lists_its_lock(node):
+    kv = node.client()
+    exported = b'{"key": "k", "value": "web1 4712", "expires_in": "9s", "lock": true}\n'
+    with kv.lock("k", TTL_S):
+        assert node.fence_of(lambda kv: kv.import_lines(exported), kv) == "k:12"
+
+
+def test_a_job_cannot_store_a_value_under_the_name_of_its_lock(node, in_job):
     in_job()
     with pytest.raises(ValueError, match="another name"):
         node.at("same", "u").put("job", "v", ttl=5)
