@@ -278,6 +278,17 @@ def test_an_import_stops_when_the_lock_under_which_it_runs_is_lost(
     assert ["fence=l%3A7" in seen.uri for seen in network.seen] == [True, True]
 
 
+def test_an_import_writes_nothing_if_a_later_request_has_the_name_of_its_lock(
+    network: Network, cloudctl: Cloudctl, file: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Path(file).write_bytes(LINES + b'{"key":"l","value":"3"}\n')
+    network.serve(SERVER, always=written(2))
+    monkeypatch.setenv("CLOUDCTL_FENCE", "l:7")
+    done = cloudctl("import", "--overwrite", file)
+    assert (done.status, network.seen) == (1, [])
+    assert "The lock needs another name" in done.err
+
+
 def test_progress_is_shown_on_a_terminal(
     network: Network, cloudctl: Cloudctl, file: str, terminal: RecordingTerminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
