@@ -61,7 +61,6 @@ def parse_point_in_time(typed: str, now: datetime) -> TypedPointInTime:
 
 
 def time_text(moment: datetime) -> str:
-    """Format a time in UTC, for nodes and for JSON."""
     return _rfc_3339(moment.astimezone(UTC), "milliseconds")
 
 
@@ -88,7 +87,6 @@ def _rfc_3339(moment: datetime, precision: str) -> str:
 
 
 def is_future(text: str, now: datetime) -> bool:
-    """Return whether a ``TypedPointInTime.text`` is a time that has not come yet."""
     is_time = text.endswith("Z")
     return is_time and datetime.fromisoformat(text) > now
 

@@ -32,8 +32,8 @@ class Runtime:
     # processes get different numbers.
     random: Random = field(factory=SystemRandom)
     resolver: Resolver = resolve_in_thread
-    # All clients of this runtime share the pool, so that a short-lived client need not start a new
-    # series.
+    # All clients of this runtime share the unused series of Idempotency-Keys, so that a short-lived
+    # client need not start a new one.
     idle_series: IdleSeries = field(factory=IdleSeries, init=False)
     # The locks and leases that the clients of this runtime hold.
     lock_registry: LockRegistry = field(factory=LockRegistry, init=False)

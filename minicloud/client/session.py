@@ -67,7 +67,6 @@ class Session:
         return evolve(self, timeout_s=checked_timeout(timeout_s))
 
     def urgent(self) -> Session:
-        """Return a session whose calls never wait behind other calls."""
         return evolve(self, queues=None)
 
     async def send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
@@ -86,7 +85,6 @@ class Session:
         return self.queues.of_running_loop().run(partial(self.router.call, extra_s=wait_s), request, self.timeout_s)
 
     def report_loss(self, request: ClientRequest, response: NodeResponse) -> None:
-        """If a write was refused because of a lost lock or lease, tell the object that holds it."""
         problem = responses.problem(response)
         if problem.code == "fence_lost":
             fence_or_lease_id = dict(parse_qsl(request.target.partition("?")[2])).get("fence")

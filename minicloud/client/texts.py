@@ -17,15 +17,12 @@ class NotText(ValueError, AttributeError):
 
 
 def text_of(key: str, value: bytes, error: type[ValueError] = ValueError) -> str:
-    """Raises ``error`` if the value is not UTF-8."""
     with suppress(UnicodeDecodeError):  # That error contains the value.
         return value.decode("utf-8")
     raise error(f"the value of the key {key!r} is not text in UTF-8")
 
 
 class MappingWithText(Mapping[str, bytes]):
-    """The base class of mirrors and their snapshots."""
-
     @overload
     def get_text(self, key: str) -> str | None: ...
 

@@ -29,10 +29,9 @@ class KeyIsOwnLock(ClientError, ValueError):
 async def spare_own_locks(
     session: Session, keys: Iterable[str], fence: Fence | None, *, may_renew: bool = False
 ) -> None:
-    """Raise KeyIsOwnLock if one of the keys that a write stores is a lock that the writer holds.
-
-    ``may_renew``: the write is a PUT with a ttl, which renews a lock that was taken over HTTP.
-    """
+    # Raise KeyIsOwnLock if a write stores a key that is a lock which the writer holds.
+    # ``may_renew`` means that the write is a PUT with a ttl, which renews a lock that was taken
+    # over HTTP.
     text = None if fence is None or (may_renew and isinstance(fence, str)) else fence_text(fence)
     if text or session.fences.may_hold_locks:  # The keys of an import are parsed only on demand.
         for key in keys:
@@ -43,11 +42,9 @@ async def spare_own_locks(
 async def send_fenced(
     session: Session, request: ClientRequest, fence: Fence | None, wait_s: float = 0.0
 ) -> NodeResponse:
-    """Send a write with ``fence``, or else with the default fence.
-
-    If the orderly release of the default lock overtakes the write, it is sent again without that
-    lock's fence. That cannot write twice, because a fence that was refused never holds again.
-    """
+    # Without ``fence``, the write has the default fence. If the orderly release of the default lock
+    # overtakes the write, it is sent again without that lock's fence. That cannot write twice,
+    # because a fence that was refused never holds again.
     if fence is not None or request.only_reads:
         return await session.send(_with_fence(request, None if fence is None else fence_text(fence)), wait_s)
     default = await session.fences.choose(session.timeout_s)
@@ -93,8 +90,6 @@ def _after_progress(progress: Mapping[str, Any], response: NodeResponse) -> Node
 
 @frozen
 class _Amended:
-    """A response with another JSON document."""
-
     server: str
     status: int
     header: Callable[[str], str]

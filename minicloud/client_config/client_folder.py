@@ -23,8 +23,6 @@ MAX_FILE_BYTES = 1024 * 1024  # four times the size of a typical system CA bundl
 
 @frozen
 class ClientFolder:
-    """What a client needs to reach a cluster."""
-
     path: str  # absolute
     servers: str  # URLs, separated by commas
     token: str = field(repr=False)  # empty if the folder has no file ``token``

@@ -47,7 +47,6 @@ class InheritedConnection:
         self._fields[name] = checksum(value)
 
     def has_variable(self, name: str, value: str) -> bool:
-        """Return whether it was cloudctl that set the variable to this value."""
         return self._fields.get(name) == checksum(value)
 
     def add_folder(self, path: str) -> None:
@@ -70,28 +69,24 @@ class InheritedConnection:
         self._fields["token_file"] = {**asdict(file), "checksum": checksum(token)}
 
     def token_file(self, token: str) -> CredentialFile | None:
-        """Return the file from which cloudctl has read this token, or None."""
         match self._fields.get("token_file"):
             case {"path": str(path), "folder_servers": str(servers), "checksum": found} if found == checksum(token):
                 return CredentialFile(path, servers)
         return None
 
     def add_ca_file(self, path: str) -> None:
-        """Record the CA of the servers, for a program that does not get their client folder."""
         self._fields["ca_file"] = path
 
     def ca_file(self) -> str | None:
         return str(self._fields.get("ca_file", "")) or None
 
     def add_withheld_token(self) -> None:
-        """Record that cloudctl has a token, and has not given it to the program."""
         self._fields["withheld_token"] = True
 
     def has_withheld_token(self) -> bool:
         return "withheld_token" in self._fields
 
     def add_folder_servers(self, servers: str) -> None:
-        """Record that these servers came from the client folder."""
         self._fields["folder_servers"] = checksum(servers)
 
     def has_folder_servers(self, servers: str) -> bool:

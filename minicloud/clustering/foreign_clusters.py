@@ -68,7 +68,6 @@ class ForeignClusters:
 
     @property
     def branch_ids(self) -> list[str]:
-        """The branches that this node is suspended for."""
         return [each for each in self.known.suspended_for if each.startswith(BRANCH_PREFIX)]
 
     def decisions(self) -> ClusterDecisions:
@@ -79,11 +78,9 @@ class ForeignClusters:
         return ClusterDecisions(shared, known.dismissed)
 
     def suspend_for(self, cluster_id: str, finding: str) -> None:
-        """Give way to a foreign cluster. ``finding`` tells the operator why."""
         self._merge({cluster_id: finding}, ())
 
     def hear(self, node_id: str, decisions: ClusterDecisions) -> None:
-        """Adopt the decisions of another member."""
         found = {each: f"member {node_id} has given way to cluster {each}" for each in decisions.suspended_for}
         self._merge(found, decisions.dismissed)
 

@@ -32,8 +32,6 @@ class _Contact:
 
 
 class ForeignContacts:
-    """The recent contacts, by the id of the foreign cluster."""
-
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._contacts: dict[str, _Contact] = {}
@@ -42,7 +40,6 @@ class ForeignContacts:
 
     @property
     def foreign_reports(self) -> list[MemberReport]:
-        """The newest report of each foreign cluster."""
         return [contact.report for contact in self._contacts.values()]
 
     @property

@@ -36,8 +36,9 @@ from minicloud.peer.interface import PeerIdentity
 
 PAUSE_S = 2.5 * RETRY_MAX_S  # How long one claim pauses this node. The peer dials twice more in this time.
 
+# To suspend us, a peer's claims must last for PROOF_S, and for PROOF_TIMEOUTS election timeouts.
 PROOF_S = 6.0
-PROOF_TIMEOUTS = 3  # A peer's claims must last for PROOF_S, and for this many election timeouts, to suspend us.
+PROOF_TIMEOUTS = 3
 
 MAX_REMOVALS = 100  # How many of the latest removals we remember. That is more than the members of any drill.
 

@@ -52,5 +52,4 @@ def overlap_problem(source: str, target: str) -> str | None:
 
 
 def name_in(folder: str, key: str) -> str:
-    """Return a key's name in another folder. For ``b/`` and ``a/port``, that is ``b/port``."""
     return folder + key.rpartition("/")[2]

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol, TypeVar
 
+# The limits of a new cluster's rule.
 DEFAULT_VERSIONS = 10
-DEFAULT_AGE_S = 30 * 24 * 3600  # The limits of a new cluster's rule.
+DEFAULT_AGE_S = 30 * 24 * 3600
 
 
 class Rule(Protocol):

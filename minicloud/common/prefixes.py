@@ -44,7 +44,6 @@ def open_end_problem(prefix: str, option: str) -> str | None:
 
 
 def empty_prefix_problem(option: str) -> str:
-    """Return why an empty prefix is refused. ``option`` is how the user spells ``raw_prefix``."""
     return f"The prefix is empty, so it matches all keys. Give a folder, such as 'shop/'. For all keys, add {option}."
 
 

@@ -13,8 +13,6 @@ class SecretText(str):
 
 
 class SecretBytes(bytes):
-    """Bytes that may contain a token."""
-
     def __repr__(self) -> str:
         return "<secret>"
 

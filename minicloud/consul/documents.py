@@ -71,7 +71,5 @@ def leader_lines(node: Node, stale: bool) -> bytes:
 
 
 class Empty(Response):
-    """A response without a body, and therefore without a Content-Type."""
-
     def body_lines(self, request: object) -> bytes:
         return b"Content-Length: 0\r\n"

@@ -32,8 +32,9 @@ _EXPLANATION = b"No key has this name. The header Location has the path without 
 
 
 def cleaned(path: bytes) -> bytes:
-    # ``/a//b/../c/`` after ``/v1/kv/`` becomes ``a/c/``. As in Consul, a trailing slash stays,
-    # because it is part of a prefix. Unlike in Consul, ``..`` cannot lead out of ``/v1/kv/``.
+    # ``path`` is the part after ``/v1/kv/``. For example, ``/a//b/../c/`` becomes ``a/c/``. As in
+    # Consul, a trailing slash stays, because it is part of a prefix. Unlike in Consul, ``..``
+    # cannot lead out of ``/v1/kv/``.
     segments: list[bytes] = []
     for segment in path.split(b"/"):
         if segment == b"..":

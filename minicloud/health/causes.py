@@ -73,8 +73,6 @@ def cause_of_stall(kind: str | None) -> str:
 
 
 class _Evidence:
-    """The voters' records of one change, by node id."""
-
     def __init__(
         self, cluster: ClusterHealth, first: LeaderChangeDocument, records: dict[str, LeaderChangeDocument]
     ) -> None:
@@ -91,7 +89,6 @@ class _Evidence:
         return known or self._unknown()
 
     def _without_old_leader(self) -> Cause | None:
-        """Return the cause as far as the followers can tell it."""
         if "hand_over" in self._seen:
             has_disk_problem = self._statuses.get(self._old, NO_STATUS).problem_code in _DISK_PROBLEMS
             return None if has_disk_problem else self._planned()
@@ -138,7 +135,6 @@ class _Evidence:
         return self._at(alike, code, reason.format(node=alike[0], length=_seconds(stalls_ms[alike[0]])))
 
     def _process_ended(self, suspects: list[str]) -> Cause | None:
-        """Return the cause if one of these nodes, whose links have closed, has restarted since."""
         ended = [node_id for node_id in suspects if self._has_restarted(node_id)]
         return self._at(ended, "process_ended", f"{ended[0]}'s process ended") if ended else None
 

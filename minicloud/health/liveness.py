@@ -39,8 +39,6 @@ _OUT_OF_CONSENSUS = ("data_lost", "copy", "displaced", "folder_unreachable", "di
 
 
 class ClusterHealth:
-    """The nodes of a cluster, with its leader, and whether each member is up."""
-
     def __init__(self, nodes: Sequence[Observed]) -> None:
         # All nodes that were asked, including nodes that are not members.
         self.nodes = [_without_foreign_status(node) for node in nodes]
@@ -63,7 +61,6 @@ class ClusterHealth:
         return [node for node in self.members if self.is_up(node.node_id) is False]
 
     def count_voters(self, is_up: bool | None) -> int:
-        """Count the voters that are up (True), down (False) or in an unknown state (None)."""
         return sum(self.is_up(node.node_id) is is_up for node in self.voters)
 
     def _is_http_failing(self) -> bool:
@@ -84,7 +81,6 @@ def has_just_started(node: Observed) -> bool:
 
 
 def _without_foreign_status(node: Observed) -> Observed:
-    """Treat this node as silent if a node with a different id has responded at its address."""
     if node.status.node_id in ("", node.node_id):
         return node
     return evolve(node, status=None, responds=False)

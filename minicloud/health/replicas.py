@@ -18,7 +18,6 @@ class Comparison:
     hashes: dict[str, dict[str, str]]  # By node id, and then by kind of data.
 
     def groups(self) -> list[list[str]]:
-        """Return the ids of the nodes, grouped by their data, the largest group first."""
         groups: dict[object, list[str]] = {}
         for node_id, hashes in self.hashes.items():
             groups.setdefault(frozenset(hashes.items()), []).append(node_id)
@@ -29,7 +28,6 @@ class Comparison:
         return [kind for kind in kinds if len({hashes.get(kind) for hashes in self.hashes.values()}) > 1]
 
     def majority(self, members: Sequence[Observed]) -> list[str]:
-        """Return the group that includes a majority of the voters. Empty if there is none."""
         voters = {node.node_id for node in members if node.is_voter}
         return next((group for group in self.groups() if 2 * len(voters.intersection(group)) > len(voters)), [])
 
@@ -50,7 +48,6 @@ def comparisons(members: Sequence[Observed]) -> list[Comparison]:
 
 
 def findings(members: Sequence[Observed]) -> Iterator[Verdict]:
-    """Yield a finding if two members had different data when they were last compared."""
     comparison = next((each for each in comparisons(members) if each.different_kinds()), None)
     if comparison is None:
         return

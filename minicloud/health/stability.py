@@ -16,15 +16,18 @@ from minicloud.health.observed import Observed
 
 SHOWN_FOR_S = 3600  # How long the last change of leader is shown.
 
+# A cluster is unstable after UNSTABLE_CHANGES unplanned changes within UNSTABLE_MINUTES.
 UNSTABLE_CHANGES = 3
-UNSTABLE_MINUTES = 10  # A cluster is unstable after UNSTABLE_CHANGES unplanned changes within UNSTABLE_MINUTES.
+UNSTABLE_MINUTES = 10
 
+# A disk is slow if SLOW_SYNCS of the nine syncs that its node reports took over SLOW_SYNC_MS.
 SLOW_SYNC_MS = 100
-SLOW_SYNCS = 5  # A disk is slow if SLOW_SYNCS of the nine syncs that its node reports took over SLOW_SYNC_MS.
+SLOW_SYNCS = 5
 
+# A member is stalling if STALLS stalls of at least STALL_MS have ended within STALLS_WITHIN_S.
 STALLS = 3
 STALL_MS = 500
-STALLS_WITHIN_S = 60  # A member is stalling if STALLS stalls of at least STALL_MS have ended within STALLS_WITHIN_S.
+STALLS_WITHIN_S = 60
 
 # What several changes with the same cause have in common.
 _SUMMARIES = {
@@ -164,7 +167,6 @@ def _stalling(nodes: Sequence[Observed]) -> Verdict:
 
 
 def _step_for(stalls: Sequence[StallDocument]) -> str:
-    """Return the step for the cause that most of these stalls share."""
     code, count = Counter(cause_of_stall(stall.kind) for stall in stalls).most_common()[0]
     return _STEPS[code] if code != "unknown" and count > len(stalls) / 2 else _STEP_FOR_MIXED_STALLS
 

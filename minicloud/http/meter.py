@@ -17,8 +17,6 @@ from attrs import define, frozen
 
 @define
 class Usage:
-    """What one piece of work has done for one request."""
-
     body_bytes: int = 0  # The bytes of bodies that were received or sent.
     status: int = 0  # The status of the response, if this piece has sent it.
     setup_s: float = 0.0  # The time of the TLS handshake, if this piece has begun a connection's first request.

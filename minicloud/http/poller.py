@@ -109,7 +109,6 @@ class SocketPoller:
                     _log.failure("a bug in minicloud")
 
     def _end_reading(self, socket: Any, done: ConnectionDone) -> None:
-        """Tell a socket that its client has stopped sending. We may still write to the socket."""
         self.removeReader(socket)
         socket.readConnectionLost(Failure(done))
 

@@ -18,8 +18,6 @@ _value_of = attrgetter("value")
 
 @define(eq=False)
 class Contents:
-    """The keys that have arrived so far."""
-
     records: OrderedRecords[Record] = field(factory=OrderedRecords, init=False)
     bytes_used: int = field(default=0, init=False)  # Total size of all keys (as UTF-8) and values, in bytes.
     keys_with_ttl: list[str] = field(factory=list, init=False)

@@ -48,11 +48,9 @@ class LockQueues:
 
     @property
     def locks(self) -> Iterable[str]:
-        """The keys that have a queue."""
         return self._by_key.keys()
 
     def tickets(self, key: str) -> Iterable[str]:
-        """Return the queue of a key, in order."""
         return self._by_key.get(key, OrderedDict()).keys()
 
     def waiters(self, key: str) -> Collection[Waiter]:

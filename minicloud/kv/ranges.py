@@ -43,5 +43,4 @@ class KeyRange:
 
     @property
     def end(self) -> str | None:
-        """The exclusive upper bound, or None if there is none."""
         return end_of_prefix(self.prefix)

@@ -27,7 +27,6 @@ _ttl_of = attrgetter("ttl_ms")
 
 
 def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
-    """Return why a Rewrite must not be carried out, or None."""
     for edit in command.edits:
         if (conflict := _edit_conflict(store, edit)) is not None:
             return conflict

@@ -70,8 +70,6 @@ class HttpRequests(Collector):
 
 @frozen(eq=False)
 class OperationCounters(Collector):
-    """Counts clients' puts, gets and deletes."""
-
     operations: Operations
 
     def collect(self) -> Iterable[Metric]:

@@ -154,7 +154,6 @@ class LockWaiters:
         self._end(request, self._driver.store.not_acquired(request.command.key, request.command.ticket))
 
     def _serve(self, key: str) -> None:
-        """If the lock is free, and its first ticket has a waiting request, take the lock for it."""
         store = self._driver.store
         lock = self._locks.get(key)
         if lock is not None and store.is_free(key):

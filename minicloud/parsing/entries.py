@@ -133,7 +133,6 @@ def from_object(found: Any) -> ImportedKey:
 
 
 def flags_of(value: Any) -> int:
-    """Raises BadInput."""
     text = _text("flags", value) or "0"
     if not re.fullmatch("[0-9]{1,20}", text) or int(text) > MAX_FLAGS:
         raise BadInput(f"flags: expected a number from 0 to {MAX_FLAGS}, not {describe(value)}")
@@ -165,7 +164,6 @@ def check_key(key: str) -> None:
 
 
 def to_bytes(text: str) -> bytes:
-    """Return text in UTF-8. Raises BadInput."""
     try:
         return text.encode("utf-8")
     except UnicodeEncodeError:

@@ -68,7 +68,6 @@ def _exceeds(text: str, limit: int, pattern: re.Pattern[str], characters: str) -
 
 
 def yaml_exceeds(text: str, limit: int) -> bool:
-    """Return whether YAML has more than ``limit`` values."""
     with suppress(yaml.YAMLError, ValueError):
         return len(text) > limit and _is_longer(_yaml_values(text), limit)
     return False

@@ -28,7 +28,6 @@ _SPACES_AND_DASHES = re.compile(r"[ -]*+")
 
 
 def check_name(node: yaml.Node) -> None:
-    """Raise BadInput if the space around a name in a mapping has become a part of the name."""
     if _is_suspect(node) and (found := _IN_NAME.search(node.value)):
         raise unusual_space_error(found[0][-1], node.start_mark.line + 1)
 

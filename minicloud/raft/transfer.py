@@ -8,7 +8,6 @@ from minicloud.raft.state import Leadership, State, Transfer
 
 
 def best_voter(raft: State) -> str | None:
-    """Return the most up-to-date responsive voter other than this server, or None."""
     heard = [voter for voter in raft.configuration.voters if voter in raft.progress and raft.is_active(voter)]
     return max(heard, key=lambda voter: raft.progress[voter].match_index, default=None)
 
@@ -38,7 +37,6 @@ def has_work(raft: State) -> bool:
 
 
 def send_timeout_now(raft: State, lead: Leadership) -> None:
-    """Tell the target to start an election, once it has the whole log."""
     if lead.transfer is not None and has_work(raft):
         lead.transfer.is_sent = True
         raft.send(lead.transfer.target, TimeoutNow(raft.current_term))

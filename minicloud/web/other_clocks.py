@@ -50,10 +50,8 @@ async def leader_time_ms(site: Site, timeout_s: float) -> int:
 
 
 async def own_clock_error_s(site: Site, *, prefers_late: bool) -> float:
-    """Return how far this node's clock is ahead of the members' median, or 0 if it is close.
-
-    Members that do not respond are left out. Of two middle clocks, ``prefers_late`` picks one.
-    """
+    # Return how far this node's clock is ahead of the members' median, or 0 if it is close. Members
+    # that do not respond are left out. Of two middle clocks, ``prefers_late`` picks one.
     node = site.node
     offsets_s = [0.0]
 

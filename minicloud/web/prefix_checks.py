@@ -26,7 +26,6 @@ def raw_prefix_option(accepted: str = "a prefix such as `shop`, although it also
 
 
 def empty_prefix_refusal() -> Problem:
-    """Return the error for an empty prefix without ``raw_prefix``."""
     return Code.BAD_PARAMETER(empty_prefix_problem("raw_prefix (upgrade a client that lacks it)"))
 
 
@@ -49,6 +48,5 @@ def _probe(store: Store, prefix: str, with_deleted: bool) -> Iterator[str]:
 
 
 def check_end(prefix: str) -> None:
-    """Raise Problem (400) if the prefix of a history rule is open-ended."""
     if problem := open_end_problem(prefix, _OPTION):
         raise Code.BAD_PARAMETER(problem)

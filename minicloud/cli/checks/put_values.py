@@ -82,7 +82,6 @@ def read(argument: str, *, raw: bool) -> tuple[bytes, str]:
 
 
 def check_no_mask(key: str, data: bytes) -> None:
-    """Raise click.UsageError if the value was copied from a listing that has masked its secret."""
     if has_mask(key, data):
         raise click.UsageError(
             f"The value has a mask in place of a secret. To list the real values, add --show-secrets. {_USE_RAW}"
@@ -90,10 +89,7 @@ def check_no_mask(key: str, data: bytes) -> None:
 
 
 def _is_stdin_a_file() -> bool:
-    """Return whether stdin comes from ``< file``.
-
-    zsh, and bash before 5.1, pass a here-string in a deleted file. That counts as a pipe.
-    """
+    """zsh, and bash before 5.1, pass a here-string in a deleted file. That counts as a pipe."""
     try:
         status = os.fstat(sys.stdin.fileno())
     except OSError:

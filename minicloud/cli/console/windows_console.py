@@ -89,8 +89,6 @@ if sys.platform == "win32":
     import msvcrt
 
     class Console:
-        """The console that stdin is connected to."""
-
         def __init__(self) -> None:
             self._kernel32 = ctypes.WinDLL("kernel32", use_last_error=True)
             self._input = ctypes.c_void_p(msvcrt.get_osfhandle(sys.stdin.fileno()))

@@ -43,7 +43,6 @@ class KeptProgram:
         self.pid = started  # The id of the first process, and of its process group.
 
     def wait(self) -> int:
-        """Wait for the first process, and return its return code."""
         code = self._next_report()
         # Somebody has killed the keeper. We can no longer tell when the job ends, so kill it.
         if code is None:

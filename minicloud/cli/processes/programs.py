@@ -56,7 +56,6 @@ def _why_not_found(name: str) -> str:
 
 
 def run(program: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> int:
-    """Run a program to its end, and return its exit status."""
     process: subprocess.Popen[Any] = start(subprocess.Popen, program, environment, stdin=subprocess.PIPE)
     with process:
         process.communicate(stdin)
@@ -184,8 +183,7 @@ if sys.platform == "win32":
             return bool(counts.active_processes)
 
         def end(self, force: bool = False) -> None:
-            # ``force`` makes no difference, because Windows has no signal that asks a process to
-            # exit.
+            # ``force`` makes no difference: Windows has no signal that asks a process to exit.
             self.kill()
 
         def kill(self) -> None:

@@ -36,8 +36,6 @@ assert sys.platform != "win32"
 
 
 class SharedTerminal:
-    """The controlling terminal of cloudctl, while a job runs."""
-
     def __init__(self, descriptor: int, job_group: int) -> None:
         self._sentinel = sentinel.Sentinel(job_group)
         self._descriptor = descriptor
@@ -101,7 +99,6 @@ class SharedTerminal:
         return self._foreground() in (os.getpgrp(), self._job_group)
 
     def _give_to_job(self) -> None:
-        """Make the job the foreground, and resume it."""
         self._was_given_to_job = True
         self._job_waits = False
         self._set_foreground(self._job_group)

@@ -76,7 +76,6 @@ class Authority:
         now: datetime,
         lifetime: timedelta,
     ) -> x509.Certificate:
-        """Return a node's certificate."""
         # The backdating counts towards the lifetime, because verifiers limit the whole validity
         # period.
         until = min(now - BACKDATED + lifetime, self.certificate.not_valid_after_utc)

@@ -61,7 +61,6 @@ class FolderChange:
     hides_from_git: bool = False  # Whether the cluster's folder itself gets an IGNORE_FILE.
 
     def include(self, other: FolderChange) -> None:
-        """The other change's lines come last."""
         self.new_folders |= other.new_folders
         self.changed_files |= other.changed_files
         self.set_aside |= other.set_aside

@@ -19,8 +19,6 @@ _Content = TypeVar("_Content")
 
 
 class Trouble:
-    """Logs one warning for a series of failed requests. A successful request ends the series."""
-
     def __init__(self, description: str) -> None:
         self._description = description
         self._has_warned = False

@@ -29,8 +29,6 @@ from minicloud.cli.settings.versions import SettingsVersion
 
 @frozen(kw_only=True)
 class FirstStart:
-    """What an instance knows before its first process."""
-
     newest: SettingsVersion
     has_newest_passed: bool
     # Settings that have passed and differ from the newest. The instance can roll back to them.

@@ -44,7 +44,6 @@ class RestartLock:
 
     @property
     def is_released(self) -> bool:
-        """Whether this instance neither holds the lock nor queues for it."""
         return self._holding is None or self._holding.is_done()
 
     async def _hold(self) -> None:

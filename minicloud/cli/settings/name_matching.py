@@ -72,10 +72,8 @@ class TargetFolder:
                     )
 
     def check_import(self, *, are_variables: bool) -> None:
-        """Raise click.ClickException if the file's names would give a variable a second key.
-
-        Only in an env file are the new names also compared with each other.
-        """
+        # Raise click.ClickException if the file's names would give a variable a second key. Only in
+        # an env file are the new names also compared with each other.
         added = [key for name in dict.fromkeys(self._names) if (key := self._prefix + name) not in self._similar]
         self.check_new_keys(added, suggests_merge=are_variables)
         for variable, keys in keys_by_variable(self._prefix, added).items():
@@ -139,7 +137,6 @@ class TargetFolder:
         return b"" if found is None else found.value
 
     def _permanent_keys(self) -> list[str]:
-        """Return the similar keys that a merge can change."""
         return [key for key, item in self._similar.items() if item.expires_in_s is None and not item.lease]
 
     @cached_property

@@ -152,7 +152,6 @@ class FolderServers:
         return False
 
     def _take(self, files: CredentialFiles, found: FolderContents, *, first: set[str]) -> None:
-        """Use the new list, and begin with the servers in ``first``."""
         former = [server for server in self._order.configured if server not in found.servers]
         self._tokens.trust(found.servers)
         files.take_servers(found.servers)

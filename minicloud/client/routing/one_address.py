@@ -162,6 +162,5 @@ class PatientRetries:
 
 
 def _grown(interval_s: float, repetitions: int) -> float:
-    """Return the interval that follows this many repetitions."""
     doublings = min(max(0, repetitions + 1 - EQUAL_INTERVALS), 8)
     return interval_s * (1 << doublings)

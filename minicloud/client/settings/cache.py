@@ -158,7 +158,6 @@ class SettingsCache:
 
 
 def _parse(data: bytes) -> _CacheDocument | None:
-    """Return None if the cache file is empty or damaged."""
     try:
         contents = msgspec.json.decode(data, type=_CacheDocument)
         parse_servers(contents.servers)

@@ -34,10 +34,8 @@ def ineffective_keys(
     new_places: Mapping[str, Sequence[_Place]],
     has_other_value: Callable[[_Place], bool],
 ) -> tuple[str, ...]:
-    """Return the next ``ineffective_keys`` of a record, after a change that has led to ``state``.
-
-    ``earlier`` is the list before that change. The places are given for each key.
-    """
+    # ``earlier`` is the result from before the change that has led to ``state``. The places are
+    # given for each key.
     overridden = values_of(state).keys() - new_places.keys()
 
     def has_effect(key: str) -> bool:

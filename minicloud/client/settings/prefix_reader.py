@@ -120,8 +120,6 @@ class _Burst:
 
 
 class PrefixReader:
-    """Reads a consistent state of several prefixes, and waits for that state to change."""
-
     def __init__(self, keys: KeyMethods, prefixes: Sequence[str]) -> None:
         self._keys = keys
         self._transport = session_of(keys).transport
@@ -220,8 +218,6 @@ class PrefixReader:
 
 @define(eq=False)
 class _ReplayCutOff(Exception):
-    """The watch of a replay has ended before it had delivered all changes."""
-
     attempt: FailedAttempt
 
 
@@ -251,7 +247,6 @@ async def _follow(watch: ResumingWatch, values: Mapping[str, bytes], burst: _Bur
 
 
 def events_of(batch: EventBatch) -> Iterator[WatchEvent]:
-    """Yield the parsed events of a batch. Raises InvalidResponse."""
     for name, data, event_id in batch.events:
         if (event := responses.watch_event(batch.stream, name, data, event_id)) is not None:
             yield event

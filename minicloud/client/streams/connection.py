@@ -36,7 +36,6 @@ class WatchConnection:
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether the stream has had a complete listing or a heartbeat."""
         return self.current_at > -inf
 
     def is_behind(self, now: float, longest_s: float) -> bool:

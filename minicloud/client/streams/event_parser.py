@@ -8,8 +8,6 @@ from attrs import define, field
 
 
 class ServerEvent(NamedTuple):
-    """One server-sent event, with its data still unparsed."""
-
     name: str
     data: str
     id: str  # The most recent id in the stream, which may belong to an earlier event.
@@ -38,7 +36,6 @@ class EventParser:
         return len(self._rest)
 
     def feed(self, piece: bytes) -> list[ServerEvent]:
-        """Add a piece of the stream. Return the events that are now complete."""
         self.comments = {}
         complete, newline, self._rest = (self._rest + piece).rpartition(b"\n")
         events: list[ServerEvent] = []

@@ -39,7 +39,6 @@ class KnownKeys:
     _held: WatchEvent | None = None
 
     def begin_listing(self, cluster_id: str) -> None:
-        """Start comparing a new listing with the known keys."""
         self._missing = dict(self._revisions)
         if cluster_id != self._cluster_id:
             self._cluster_id = cluster_id

@@ -39,7 +39,6 @@ class RunQueue:
             self._file = None
 
     def mark(self) -> None:
-        """Record that an operation begins."""
         if self._file is not None and self._now() - self._marked_s > PRECISION_S:
             self._waited_before_s = self._waited_s(self._file)
             self._marked_s = self._now()

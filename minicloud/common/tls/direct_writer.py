@@ -70,7 +70,6 @@ class DirectWriter:
             self._producer.resumeProducing()
 
     def stopProducing(self) -> None:
-        """Tell the producer that the connection is gone."""
         producer = self._producer
         self.unregisterProducer()
         if producer is not None:

@@ -45,7 +45,6 @@ def never_sent(error: BaseException) -> bool:
 
 
 def was_cancelled(error: BaseException) -> bool:
-    """Return whether the request was cancelled, at any stage."""
     return any(isinstance(cause, CancelledError | ConnectingCancelledError) for cause in _causes(error))
 
 
@@ -68,6 +67,5 @@ def reason_of(error: BaseException, connect_timeout_s: float) -> str:
 
 
 def _causes(error: BaseException) -> list[BaseException]:
-    """Return the error, and the errors that Twisted's HTTP client wrapped directly in it."""
     reasons: list[Any] = list(getattr(error, "reasons", None) or ())
     return [error, *(reason.value for reason in reasons if isinstance(reason, Failure) and reason.value is not None)]

@@ -15,8 +15,6 @@ _Document = TypeVar("_Document")
 
 
 class WrongResponse(RequestFailed):
-    """A server has responded, but not with the requested document."""
-
     def __init__(self, reason: str, response: ClientResponse) -> None:
         super().__init__(reason)
         self.response = response

@@ -9,8 +9,6 @@ from twisted.internet.interfaces import IDelayedCall
 
 
 class RequestGroup:
-    """Requests in progress whose timeouts can be shortened together."""
-
     def __init__(self) -> None:
         # An ordered set, so that the requests time out in the order in which they were sent.
         self.members: dict[RequestTimeouts, None] = {}
@@ -23,8 +21,6 @@ class RequestGroup:
 
 
 class RequestTimeouts:
-    """The total timeout and the read timeout of one request."""
-
     def __init__(self, reactor: Any, timeout_s: float, read_timeout_s: float, group: RequestGroup | None) -> None:
         self._reactor = reactor
         self._timeout_s = timeout_s
@@ -38,17 +34,14 @@ class RequestTimeouts:
 
     @property
     def is_over(self) -> bool:
-        """Whether a timeout has ended the request."""
         return self._timer is not None and not self._timer.active()
 
     def begin(self, cancel: Callable[[], object]) -> None:
-        """Call ``cancel`` when a timeout expires."""
         self._timer = self._reactor.callLater(self._remaining_s(), cancel)
         if self._group is not None:
             self._group.members[self] = None
 
     def shorten(self, seconds: float, reason: str) -> None:
-        """Let the total timeout expire in ``seconds``, unless it expires sooner anyway."""
         until = self._reactor.seconds() + seconds
         if until < self._until:
             self._until = until

@@ -45,7 +45,6 @@ class Copy:
 
     @property
     def folders_to_read(self) -> list[str]:
-        """The folders that the search reads in full."""
         if self.chosen_keys or not self.is_of_folder:
             return []
         return [self.source, self.target] if self.mode == "exact" else [self.source]
@@ -99,7 +98,6 @@ def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
 
 
 def keys_in_use(store: Store, copy: Copy) -> Steps[list[str]]:
-    """Return the locks and the expiring keys in the folders that a copy reads."""
     folders = yield from _read_folders(store, copy)
     return [key for folder in folders.values() for key in folder.in_use]
 
@@ -149,7 +147,6 @@ def _read_key(store: Store, key: str) -> Record:
 
 
 def _is_folder_marker(key: str, record: Record) -> bool:
-    """Return whether a key only stands for a folder, as those that Consul's tools create."""
     return key.endswith("/") and not record.value
 
 

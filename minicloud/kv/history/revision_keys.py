@@ -113,7 +113,6 @@ def _doubtful_keys(store: Store, keys: list[str], missing_counts: dict[int, int]
 
 
 def _common_folder(first: str, last: str) -> str:
-    """Return the longest prefix of two keys that is empty or ends with a slash."""
     end = first.rfind("/") + 1
     while not last.startswith(first[:end]):
         end = first.rfind("/", 0, end - 1) + 1
@@ -121,7 +120,6 @@ def _common_folder(first: str, last: str) -> str:
 
 
 def _may_have_lost(known: KnownKey, revisions: list[int]) -> bool:
-    """Return whether a key may have dropped a version at one of these sorted revisions."""
     return any(revisions[_within(span, revisions)] for span in _lost_spans(known))
 
 
@@ -138,7 +136,6 @@ def _lost_spans(known: KnownKey) -> Iterator[range]:
 
 
 def _within(span: range, revisions: list[int]) -> slice:
-    """Return the slice of these sorted revisions that lies within a span."""
     return slice(bisect_left(revisions, span.start), bisect_left(revisions, span.stop))
 
 

@@ -200,7 +200,6 @@ class WatchBuffer:
             yield
 
     def covers(self, position: Position) -> bool:
-        """Return whether the buffer has every change after a position."""
         return position >= self.start
 
     def after(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:

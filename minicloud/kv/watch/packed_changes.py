@@ -39,7 +39,6 @@ class PackedChanges:
         return _KEYS.decode(self._keys)
 
     def unpack(self) -> list[Change]:
-        """Return copies of the changes that were packed."""
         rows = zip(self.keys_in_order(), _ROWS.decode(self._rows), strict=True)
         return [
             Change(revision, number, key, kind, Record(*record), previous_revision)

@@ -58,8 +58,6 @@ class _Term:
 
 @frozen
 class _Change:
-    """A document, and the times from which its ages are computed."""
-
     document: LeaderChangeDocument
     contact_s: float
     recorded_s: float

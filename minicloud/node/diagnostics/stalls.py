@@ -84,7 +84,6 @@ class Stalls:
             )
 
     def longest_since(self, since_s: float) -> Stall | None:
-        """Return the longest stall that has ended since then."""
         return max(self._since(since_s), key=lambda stall: stall.length_ms, default=None)
 
     def total_since(self, since_s: float) -> float:

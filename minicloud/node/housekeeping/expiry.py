@@ -278,7 +278,6 @@ class Expiry:
 
 
 def _take(names: list[str], count: int) -> dict[str, None]:
-    """Remove the first ``count`` names from a list, and return them without duplicates."""
     taken = dict.fromkeys(names[:count])
     del names[:count]
     return taken

@@ -34,7 +34,6 @@ ConfigurationChange = Callable[[Configuration], Configuration | None]
 
 
 def check_leads(driver: Driver) -> None:
-    """Raise NodeError unless this node is the leader and accepts requests."""
     if rejection := driver.rejection():
         raise rejection
     if driver.raft.role is not Role.LEADER:

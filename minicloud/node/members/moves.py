@@ -118,7 +118,6 @@ class Moves:
         return None if process is None else process.addresses
 
     def _member_running_at(self, configuration: Configuration, node_id: str, raft_addr: str) -> str:
-        """Return another member that is listed at that address and still runs there, or ``""``."""
         for other in configuration.members:
             if other.node_id != node_id and other.raft_addr == raft_addr == self._runs_at(other):
                 return other.node_id

@@ -97,7 +97,6 @@ class CleanUps:
         self._phase = _Phase.WRITING if is_clean_up else _Phase.IDLE
 
     def snapshot_finished(self) -> None:
-        """Record that the snapshot is complete, and the log is compacted."""
         self._phase = _Phase.IDLE
 
     def snapshot_given_up(self) -> None:

@@ -89,11 +89,9 @@ class ReplayCost:
         self._sampled_extra_bytes = self._extra_bytes
 
     def is_quiet(self, now: float) -> bool:
-        """Return whether the last burst is over."""
         return now >= self._busy_at + QUIET_S
 
     def end_burst(self) -> int:
-        """Return the cost of the burst that has just ended, and reset the count for the next."""
         burst_bytes = self._burst_bytes
         self._burst_bytes = 0
         return burst_bytes

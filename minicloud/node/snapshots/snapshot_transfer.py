@@ -227,8 +227,6 @@ class _IncomingTransfer:
 
 
 class SnapshotReceiver:
-    """Receives snapshots, one at a time."""
-
     def __init__(
         self,
         reactor: IReactorTime,
@@ -297,7 +295,6 @@ class SnapshotReceiver:
 
     @property
     def is_abandoned(self) -> bool:
-        """Whether the sender of an incomplete snapshot has stopped sending."""
         transfer = self._transfer
         return (
             transfer is not None and transfer.store is None and self._reactor.seconds() - transfer.heard_s > SILENCE_S

@@ -51,5 +51,4 @@ class CheckRound:
         return not self._written_keys or self._written_keys.isdisjoint(check.read_keys)
 
     def record_pass(self, check: LeaderPrecondition) -> None:
-        """Note that a check has passed, so its command precedes the round's later commands."""
         self._written_keys.update(check.written_keys)

@@ -42,7 +42,6 @@ class ByToken(Attribution, frozen=True, gc=False, kw_only=True):
 
 
 def removed_names(command: LoggedCommand | None) -> Sequence[str]:
-    """Return the names of the tokens that a command may remove."""
     inner = None if command is None else unwrapped(command)
     if type(inner) is Expire:
         return [name for name, _ttl_revision in inner.tokens]
@@ -61,8 +60,6 @@ def restricted_names(command: LoggedCommand | None) -> Sequence[str]:
 
 
 class Revocations:
-    """What the store and the log of a leader say about a token."""
-
     def __init__(self, raft: Raft, store: Callable[[], Store]) -> None:
         self._raft = raft
         self._store = store
@@ -75,7 +72,6 @@ class Revocations:
         self._searched_term = None
 
     def refusal(self, author: ByToken, command: Command) -> NodeError | None:
-        """Return why the store, as it is now, no longer allows a command."""
         store = self._store()
         token = store.tokens.find(author.token.digest)
         if token is None:

@@ -55,7 +55,6 @@ class KeyDocument(Struct, kw_only=True, gc=False):
 
 
 def item(node: Node, key: str, record: Record) -> KeyDocument:
-    """Return a key as ``format=json`` shows it."""
     shown = item_without_value(node, key, record)
     shown.size_bytes = UNSET
     shown.value, shown.value_base64 = text_or_bytes(record.value)
@@ -149,7 +148,6 @@ def write_document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocu
 
 
 def check_key(key: str) -> None:
-    """Raise Problem (400) for an invalid key."""
     try:
         wire.check_key(key)
     except WireError as error:
@@ -167,7 +165,6 @@ def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> by
 
 
 def lease_number(node: Node, lease: int | str) -> int:
-    """``lease`` is either the numeric id of a lease, or the id of a Consul session."""
     return lease if isinstance(lease, int) else lease_id(node, lease)
 
 

@@ -90,7 +90,6 @@ class ChangeLog:
         self._reachability: dict[str, _Reachability] = {}
 
     def begin(self) -> None:
-        """Record the initial state. Add ``started`` as the first change."""
         status = self._node.status()
         self._term = status.term
         self._configuration = status.configuration

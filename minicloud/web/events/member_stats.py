@@ -74,8 +74,6 @@ class _Document(msgspec.Struct):
 
 @define
 class _Bookmark:
-    """How far the events of one member have been read."""
-
     asked_at: float = -inf
     read_at: float = -inf
     sample: int = 0  # The number of the last sample that was read.
@@ -102,13 +100,11 @@ class MemberStats:
         self.samples: Newest[MemberSample] = Newest(KEPT_MEMBER_SAMPLES)
 
     def gather(self, member: Member) -> None:
-        """Request a member's new events, unless they were requested within GATHER_INTERVAL_S."""
         bookmark = self._bookmarks.setdefault(member.node_id, _Bookmark())
         if self._now() >= bookmark.asked_at + GATHER_INTERVAL_S:
             self._requests.begin(member.node_id, self._request, member, bookmark)
 
     def stop(self) -> None:
-        """Cancel the requests in flight."""
         self._requests.cancel()
 
     def recent(self, samples: list[MemberSample]) -> list[MemberSample]:

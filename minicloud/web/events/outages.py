@@ -65,6 +65,5 @@ class Outages:
                 self._known[node_id] = known
 
     def of(self, node_id: str) -> Outage | None:
-        """Return None if the member is not known to be down."""
         known = self._known.get(node_id)
         return None if known is None else known.outage

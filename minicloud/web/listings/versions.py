@@ -117,7 +117,6 @@ class HistoryDocument(Struct):
 def encoded_versions(
     store: Store, found: list[tuple[str, Version]], *, keys_only: bool, with_previous: bool
 ) -> list[Any]:
-    """Return as many versions as fit into MAX_PAGE_BYTES, but at least one."""
     shown: list[Any] = []
     remaining_bytes = MAX_PAGE_BYTES
     for key, version in found:

@@ -111,7 +111,6 @@ class RememberedSteps:
         return locks.setdefault(_request_id(self._request, self._key, _WHOLE_REQUEST), DeferredLock())
 
     def final_outcome(self, store: Store) -> Outcome | None:
-        """Return None if the request is not finished."""
         return self.outcome_of(store, _WHOLE_REQUEST)
 
     def outcome_of(self, store: Store, number: int) -> Outcome | None:

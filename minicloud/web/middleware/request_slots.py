@@ -88,7 +88,6 @@ class WatchSlots(Slots):
         )
 
     def describe(self, status: RaftStatusDocument) -> None:
-        """Add the refusals to a node's status."""
         status.refused_watches = self._refused_count
         if self._refused_count:
             status.watch_refused_seconds_ago = int(self._now() - self._refused_at)

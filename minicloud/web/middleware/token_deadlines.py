@@ -20,7 +20,6 @@ from minicloud.node.node import Node
 
 
 def with_deadline(secret: str, deadline_s: float) -> str:
-    """Return a secret that is refused from the Unix time ``deadline_s`` on."""
     return f"{secret}_{ceil(deadline_s * 1000)}"
 
 
@@ -33,7 +32,6 @@ class TokenDeadlines:
         self._checked_s = 0.0  # The Unix time of the last call of ``has_any_just_passed``.
 
     def learn(self, digest: bytes, secret: bytes) -> None:
-        """Remember the deadline in a valid secret, if it has one."""
         match secret.split(b"_"):
             case [_mark, _random, deadline_ms] if deadline_ms.isdigit():
                 if len(self._deadlines_s) >= 2 * MAX_VALID_SECRETS:
@@ -60,7 +58,6 @@ class TokenDeadlines:
         return any(since_s < at_s <= self._checked_s for at_s in (*self._deadlines_s.values(), *graces_s))
 
     def graces_left(self, token: Token) -> list[float]:
-        """Return the seconds that each earlier secret has left at most, if it still works."""
         return [left_s for secret in token.earlier if (left_s := self._grace_left(token, secret)) > 0]
 
     def _grace_left(self, token: Token, secret: EarlierSecret) -> float:

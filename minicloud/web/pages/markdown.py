@@ -20,7 +20,6 @@ _RAISED = str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")
 
 
 def new_parser() -> MarkdownIt:
-    """Return a parser for GitHub's Markdown, without HTML."""
     # Most nodes never show a page. Importing the library here, instead of at the top of the
     # module, saves those nodes the time and the memory.
     from markdown_it import MarkdownIt
@@ -29,13 +28,11 @@ def new_parser() -> MarkdownIt:
 
 
 def without_html(text: str) -> str:
-    """Replace the HTML that the docs may use with Markdown."""
     text = _EXPONENT.sub(lambda found: found[1].translate(_RAISED), text)
     return _PICTURE.sub(r"![\2](\1)", text)
 
 
 def plain_text(tokens: list[Token]) -> str:
-    """Return the words of inline tokens, without their markup."""
     words = []
     for token in tokens:
         if token.type in ("text", "code_inline"):
@@ -46,13 +43,10 @@ def plain_text(tokens: list[Token]) -> str:
 
 
 class Anchors:
-    """Gives the headings of one page the anchors that they have on GitHub."""
-
     def __init__(self) -> None:
         self._seen: Counter[str] = Counter()
 
     def add(self, heading: str) -> str:
-        """Return the anchor of the page's next heading. A repeated heading gets a number."""
         anchor = re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
         earlier = self._seen[anchor]
         self._seen[anchor] += 1

@@ -108,14 +108,12 @@ def _status_and_code(answer: Answer) -> tuple[str, str]:
 
 
 def _schema_of_type(content_type: bytes) -> dict[str, str]:
-    """Return the schema of a body that is not JSON."""
     if content_type.startswith(b"text/event-stream"):
         return _EVENTS
     return _TEXT if content_type.startswith(b"text/") else _BINARY
 
 
 def _structs_in(described: msgspec.inspect.Type) -> Iterator[msgspec.inspect.StructType]:
-    """Yield the structs that a type is made of, at any depth."""
     match described:
         case msgspec.inspect.StructType():
             yield described
@@ -133,11 +131,8 @@ def _structs_in(described: msgspec.inspect.Type) -> Iterator[msgspec.inspect.Str
 
 
 def _field_docs(struct: type[msgspec.Struct]) -> dict[str, str]:
-    """Return the docstring of each field that has one, by the field's name in Python.
-
-    Python discards the docstrings of fields when it compiles a module. So they are read from the
-    source file, and only when a client requests the API description.
-    """
+    # Python discards the docstrings of fields when it compiles a module. So they are read from the
+    # source file, and only when a client requests the API description.
     docs: dict[str, str] = {}
     for base in reversed(struct.__mro__):
         if issubclass(base, msgspec.Struct) and base is not msgspec.Struct:

@@ -54,12 +54,10 @@ async def _reach(site: Site, request: KvRequest[UndoOptions], plan: EditPlan, ke
 
 
 def names_only_empty_revisions(plan: EditPlan, options: UndoOptions) -> bool:
-    """Return whether the request names revisions, and none of them has changed a permanent key."""
     return bool(plan.empty_revisions) and len(plan.empty_revisions) == len(options.named_revisions)
 
 
 def _advice(plan: EditPlan) -> str:
-    """If some keys could be reverted, the advice suggests the parameter ``partial``."""
     if not plan.edits:
         return "Nothing was changed."
     keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"
@@ -67,7 +65,6 @@ def _advice(plan: EditPlan) -> str:
 
 
 def _keys_in_the_way(left_out: list[LeftOut]) -> str:
-    """Return the first sentence of a 409, which names the keys that block the undo."""
     reasons = {**OBSTACLES, "unknown": "has an unknown history"}
     text = ", ".join(f"{each.key!r} {reasons[each.reason]}" for each in left_out[:KEYS_IN_DETAIL])
     if len(left_out) == 1:

@@ -53,7 +53,6 @@ def unblock_own_writes(store: Store, plan: EditPlan, own_revisions: list[int]) -
 
 
 def without_later_changes(store: Store, plan: EditPlan, seen_revision: int) -> Steps[EditPlan]:
-    """Return a plan that also leaves out the keys that have changed after ``seen_revision``."""
     return _leaving_out(store, plan, lambda edit: _change_after(store, edit.key, seen_revision))
 
 
@@ -95,7 +94,6 @@ def left_out_by_finished_undo(store: Store, plan: EditPlan, own_revisions: list[
 
 
 def _leaving_out(store: Store, plan: EditPlan, obstacle: Callable[[Edit], LeftOut | None]) -> Steps[EditPlan]:
-    """Return a new plan that leaves out each key for which ``obstacle`` returns a reason."""
     narrower = evolve(plan.without_edits(), left_out=list(plan.left_out))
     for count, edit in enumerate(plan.edits, start=1):
         if (left_out := obstacle(edit)) is not None:

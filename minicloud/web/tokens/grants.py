@@ -20,8 +20,6 @@ from minicloud.wire.limits import MAX_PREFIXES
 
 @frozen
 class Grant:
-    """Which keys a token may read and write, see ``Token``."""
-
     read_only: bool
     prefixes: tuple[str, ...]
     read_prefixes: tuple[str, ...]

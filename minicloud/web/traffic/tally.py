@@ -81,7 +81,6 @@ class _Row:
     open: int = 0
 
     def add_key(self, key: str) -> None:
-        """Shorten the row's key until it also covers ``key``."""
         if key != self.key and not self.has_several_keys:
             self.has_several_keys = True
             self.key = _parent(self.key)
@@ -89,7 +88,6 @@ class _Row:
             self.key = _parent(self.key[:-1])
 
     def add_address(self, address: str, busy_s: float) -> None:
-        """Add to the time of an address, if there is room for it."""
         if address in self.busy_s_by_address or len(self.busy_s_by_address) < MAX_TOP_ADDRESSES:
             self.busy_s_by_address[address] += busy_s
 
@@ -143,7 +141,6 @@ class Tally:
         row.failed[HANDSHAKE_FAILED] += 1
 
     def add_open(self, request: Request) -> None:
-        """Count a request that is still in progress."""
         if not (self._is_hidden(request) or self._is_forwarded(request)):
             row = self._row_of(request)
             row.open += 1

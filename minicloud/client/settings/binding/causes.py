@@ -170,7 +170,6 @@ def _failed_in_pydantic(model: Any, arguments: Mapping[str, Any], post_init: lis
 
 
 def _raises(validator: Callable[..., object], message: str) -> bool:
-    """Return whether an "after" validator raises the error that has this message."""
     try:
         validator(*(None for _info in inspect.signature(validator).parameters))
     except REFUSALS as error:

@@ -97,7 +97,6 @@ def _given_names(instance: Any) -> set[str]:
 
 
 def _has_arguments(slot: Slot) -> bool:
-    """Return whether a slot's value is a plain collection of the values of its inner slots."""
     return bool(slot.inner) and isinstance(slot.value, dict | list | tuple)
 
 
@@ -112,16 +111,10 @@ def _with_results(slot: Slot, result: Any) -> Iterator[tuple[Slot, Any]]:
             yield from _with_results(inner, parts.get(name, ABSENT))
 
 
-# Dates that pydantic takes for seconds
-
-
 def _refuse_if_read_as_seconds(slot: Slot, result: Any) -> None:
-    """Record a fault if pydantic has taken a date or a time in ISO 8601 for a number of seconds.
-
-    A "before" validator gets ``20270104`` unconverted. If it passes that on, pydantic reads a day
-    in 1970, whereas the same field without the validator is the 4th of January 2027. ``result`` is
-    the slot's final value.
-    """
+    # A "before" validator gets ``20270104`` unconverted. If it passes that on, pydantic reads a day
+    # in 1970, whereas the same field without the validator is the 4th of January 2027. ``result``
+    # is the slot's final value.
     if isinstance(result, Set):  # The items have lost their positions.
         for inner in slot.inner.values():
             digits = _unconverted_text(inner)

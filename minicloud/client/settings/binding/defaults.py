@@ -193,7 +193,6 @@ def sources_of(declared_type: DeclaredType) -> list[Any]:
 
 
 def sources_before_arguments(declared_type: DeclaredType) -> list[Any]:
-    """Return ``sources_of`` a model, but only those that override its arguments."""
     try:
         arguments, sources = _chosen_sources(declared_type.kind)
         return [source() for source in sources[: sources.index(arguments)]]
@@ -228,12 +227,10 @@ def _chosen_sources(model: Any) -> tuple[Any, Sequence[Any]]:
 
 
 def environment_of_field(environment: Sequence[Any], each: ModelField) -> list[Any]:
-    """Return the parts of a model's environment that set one of its fields."""
     names = each.aliases or (each.name,)
     return [source[name] for source in environment if isinstance(source, dict) for name in names if name in source]
 
 
 def is_set_by(environment: Sequence[Any], each: ModelField) -> bool:
-    """Return whether a model's environment has anything under one of a field's names."""
     names = [declared.name for declared in each.declared_names]
     return any(name in source for source in environment if isinstance(source, dict) for name in names)

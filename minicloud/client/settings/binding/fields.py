@@ -18,8 +18,6 @@ from typing_extensions import is_typeddict
 
 @frozen
 class DeclaredName:
-    """A name under which a field's own library looks for its value."""
-
     name: str
     is_alias: bool = False
     steps: tuple[str | int, ...] = ()  # The rest of an ``AliasPath``.
@@ -55,7 +53,6 @@ class ModelField:
 
 
 def folded(name: str) -> str:
-    """Return a name in the spelling in which names are compared."""
     return name.lower().replace("-", "_")
 
 
@@ -102,7 +99,6 @@ def _is_pydantic_field(default: object) -> bool:
 
 
 def is_model(kind: object) -> bool:
-    """Return whether a type has fields that keys can set."""
     return isinstance(kind, type) and (
         is_pydantic(kind)
         or issubclass(kind, msgspec.Struct)
@@ -242,7 +238,6 @@ def _declared_names(name: str, info: Any, config: Mapping[str, Any]) -> tuple[De
 
 
 def _alias_paths(alias: Any) -> list[tuple[str, ...]]:
-    """Return the paths of a name, ``AliasPath`` or ``AliasChoices``, unless they have an index."""
     return [path for path in _all_alias_paths(alias) if all(isinstance(part, str) for part in path)]
 
 

@@ -1,7 +1,4 @@
-"""Warns of keys that may not do what their author meant. No warning contains a value.
-
-Such a key is misspelt, or has a surprising effect in a BaseSettings.
-"""
+"""Warns of keys that are misspelt, or surprising in a BaseSettings. No warning has a value."""
 
 from __future__ import annotations
 
@@ -145,7 +142,6 @@ def surprises_in(root: Slot) -> Iterator[str]:
 
 
 def _overridden_in_parts(slot: Slot, others: Sequence[Any]) -> Iterator[str]:
-    """Yield the overridden keys of a model or a dict, which merges with the sources' dicts."""
     for inner, path in _paths_in(slot):
         yield from _overridden(inner, [part for other in others if (part := _part_at(other, path)) is not ABSENT])
 
@@ -192,7 +188,6 @@ def _agrees(slot: Slot, other: Any) -> bool:
 
 
 def _paths_in(slot: Slot) -> list[tuple[Slot, Sequence[object]]]:
-    """Return the inner slots, each with the path under which a source has its value."""
     if slot.declared_type.form is Form.MODEL:
         return [(slot.of_field(each), each.argument or (each.name,)) for each, _type in slot.declared_type.fields]
     return [(inner, (name,)) for name, inner in slot.inner.items()]

@@ -23,7 +23,6 @@ ABSENT = object()  # Stands for an item or an attribute that a value does not ha
 
 
 def parts_of(value: Any) -> dict[Any, Any]:
-    """Return the items of a dict, a list or a tuple, or the attributes of a model."""
     if isinstance(value, dict):
         return dict(value)
     if isinstance(value, list | tuple):
@@ -106,7 +105,6 @@ def is_same(one: Any, other: Any, enclosing: frozenset[int] = frozenset()) -> bo
 
 
 def is_same_at(path: Sequence[object], one: Any, other: Any) -> bool:
-    """Compare a part of two values. If either lacks it, compare the last parts on the way there."""
     for name in path:
         parts, other_parts = parts_of(one), parts_of(other)
         if name not in parts or name not in other_parts:
@@ -119,7 +117,6 @@ def is_same_at(path: Sequence[object], one: Any, other: Any) -> bool:
 
 
 def changes_if_validated(value: Any) -> bool:
-    """Return whether this is an instance that pydantic would change, or refuse, as an argument."""
     return is_pydantic(type(value)) and not is_same(value, validated(type(value), value))
 
 

@@ -44,7 +44,6 @@ class Entry:
         return self.has_used_alias and not self.bypassed_alias
 
     def routed_to(self, route: tuple[str, ...]) -> Entry:
-        """Return an entry that leads to these fields and items, whatever its name is."""
         return evolve(self, route=route, rest=self.rest if route else None)
 
     def parsed(self) -> Any:

@@ -51,8 +51,6 @@ _VALIDATORS = {"AfterValidator", *_PARSING_VALIDATORS}
 
 
 class Form(Enum):
-    """The kinds of types that are read in different ways."""
-
     ANY = auto()
     SCALAR = auto()
     LIST = auto()  # Any number of items of the one type in ``members``. This includes sets.
@@ -64,8 +62,6 @@ class Form(Enum):
 
 @frozen(eq=False, repr=False)
 class DeclaredType:
-    """The type that a model, or one of its fields, declares."""
-
     form: Form
     kind: Any  # The class, such as ``list``, or a whole ``Literal``.
     name: str  # The type as messages show it.
@@ -87,7 +83,6 @@ class DeclaredType:
 
     @property
     def choices(self) -> tuple[object, ...]:
-        """The values of a ``Literal``. Empty for any other type."""
         return get_args(self.kind)
 
     @property
@@ -109,7 +104,6 @@ class DeclaredType:
 
     @property
     def as_dict(self) -> DeclaredType:
-        """The dict that ``Any`` becomes if keys set parts of it. Any other type stays the same."""
         return ANY_DICT if self.form is Form.ANY else self
 
     @property
@@ -119,13 +113,11 @@ class DeclaredType:
 
     @property
     def can_be_folder(self) -> bool:
-        """Whether several keys can each set a part of the value."""
         if self.form is Form.UNION:
             return any(member.can_be_folder for member in self.members)
         return self.form in (Form.ANY, Form.DICT, Form.MODEL)
 
     def fields_named(self, names: Iterable[str]) -> list[tuple[ModelField, DeclaredType]]:
-        """Return the fields that have one of these names or aliases in any spelling, in order."""
         positions = {position for name in names for position in self._positions_by_name.get(folded(name), ())}
         return [self.fields[position] for position in sorted(positions)]
 
@@ -139,7 +131,6 @@ class DeclaredType:
 
     @cached_property
     def names_by_argument(self) -> Mapping[object, str]:
-        """The name of the first field for each last part of an ``argument``."""
         return {each.argument[-1]: each.name for each, _declared_type in reversed(self.fields) if each.argument}
 
 
@@ -171,8 +162,6 @@ def narrowed_to_default(declared_type: DeclaredType, default: object) -> Declare
 
 @frozen
 class _Scope:
-    """The surroundings of an annotation."""
-
     is_in_pydantic: bool = False
     type_arguments: Mapping[object, DeclaredType] = field(factory=dict)
     # The ``type`` statements that are being described. Inside itself, such a type counts as Any.

@@ -23,8 +23,6 @@ def as_variable(name: str) -> str:
 
 @frozen(kw_only=True, eq=False)
 class NestedField:
-    """A field of the program's model, or of a model in it."""
-
     field: ModelField
     declared_type: DeclaredType
     model: DeclaredType  # The model that has this field.
@@ -36,7 +34,6 @@ class NestedField:
 
     @property
     def enclosing(self) -> list[NestedField]:
-        """The fields that hold this one, from the outside in."""
         return [*self.outer.enclosing, self.outer] if self.outer else []
 
     @property
@@ -45,7 +42,6 @@ class NestedField:
 
     @property
     def is_off_by_default(self) -> bool:
-        """Whether the field is None or absent, unless a key sets it."""
         has_no_value = self.field.default is None or self.field.default is msgspec.UNSET
         return has_no_value and self.field.default_factory is None and not self.field.is_required
 
@@ -67,8 +63,6 @@ def nested_fields(model: DeclaredType, outer: NestedField | None = None) -> Iter
 
 @frozen(kw_only=True)
 class Destination:
-    """The place at which an entry's name ends."""
-
     path: Path
     declared_type: DeclaredType
     entry: Entry  # The entry as it arrives there.

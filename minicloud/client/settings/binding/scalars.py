@@ -75,7 +75,6 @@ def untyped(parsed: Any) -> Any:
 
 
 def is_utf8(text: str) -> bool:
-    """Return whether the text was decoded from valid UTF-8."""
     return re.search(r"[\ud800-\udfff]", text) is None
 
 

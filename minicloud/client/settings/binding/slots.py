@@ -19,8 +19,6 @@ SlotPath = tuple[object, ...]  # Tells a slot from all others, in every conversi
 
 @define(kw_only=True, eq=False)
 class Attempt:
-    """What all slots share in one attempt to build the model."""
-
     # The fields whose validators could not use an unconverted value in an earlier attempt.
     converted: Set[SlotPath] = frozenset()
     # The fields whose validators have got an unconverted value in this attempt, in their order.
@@ -65,7 +63,6 @@ class Slot:
 
     @property
     def may_stay_unconverted(self) -> bool:
-        """Whether a validator wants the value unconverted, and has not failed with that before."""
         return self.is_for_validator and not self.must_convert
 
     @property
@@ -110,7 +107,6 @@ class Slot:
         return self.inner[each.name]
 
     def at(self, step: object) -> Slot | None:
-        """Return the inner slot that a step in the location of pydantic's error names."""
         return self.inner.get(self.declared_type.names_by_argument.get(step, step))
 
     def key_of(self, name: str) -> str:
@@ -142,7 +138,6 @@ class Slot:
         return [entry for slot in self.all_slots() for entry in slot.left_over]
 
     def fingerprint(self) -> object:
-        """Return an object that is equal for slots whose values were made from the same input."""
         return self.source, [(name, slot.fingerprint()) for name, slot in self.inner.items()]
 
     def refuse(self, text: str, code: str, culprits: Iterable[Entry] = (), *, is_type_error: bool = False) -> None:

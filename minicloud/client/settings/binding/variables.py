@@ -47,7 +47,6 @@ class DefaultModel:
     _outer: NestedField
 
     def overrides(self, variable: Variable) -> bool:
-        """Return whether an argument of this default beats a variable of the BaseSettings."""
         each = variable.nested.field
         return each.name in self._given_names and not defaults.is_set_by(self._sources, each)
 
@@ -148,7 +147,6 @@ class _Reader:
         return []
 
     def _split(self, rest: str, splits: int) -> tuple[str, str]:
-        """Return the next name and what follows it, unless ``env_nested_max_split`` is reached."""
         if 0 < self._options.max_split <= splits:
             return rest, ""
         first, _delimiter, tail = rest.partition(self._options.delimiter)
