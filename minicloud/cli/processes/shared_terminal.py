@@ -95,7 +95,7 @@ class SharedTerminal:
             output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
 
     def _may_give_to_job(self) -> bool:
-        """The shell owns the terminal while cloudctl runs in the background, so we may not then."""
+        # While cloudctl runs in the background, the terminal is the shell's, and not ours to give.
         return self._foreground() in (os.getpgrp(), self._job_group)
 
     def _give_to_job(self) -> None:

@@ -111,7 +111,7 @@ def host_name(host: str) -> x509.GeneralName:
 
 
 def fits_in_certificate(host: str) -> bool:
-    """Twisted applies the same check to a host name when it connects."""
+    """Return whether clients accept the name. Twisted applies the same check when it connects."""
     try:
         return host.isascii() and not idna.encode(host).endswith(b".")
     except idna.IDNAError:

@@ -16,8 +16,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
 
-# The caller waits this long for its line, which is then usually written, and so survives a crash
-# right afterwards.
+# The caller waits this long for its line to be written. That is usually enough, so the line is not
+# lost if the process crashes right afterwards.
 WAIT_S = 0.05
 
 EXIT_WAIT_S = 2.0  # How long an ending process waits for the remaining lines.
