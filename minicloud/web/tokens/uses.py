@@ -164,7 +164,7 @@ class TokenUses:
             return
         unsaved = [token for token in node.store.tokens if self._is_unsaved(token)]
         if node.leader_id == node.node_id:
-            if unsaved or not all(token.known_since_ms for token in node.store.tokens):
+            if unsaved or (self._settings.auth_reads and not all(token.known_since_ms for token in node.store.tokens)):
                 self._tasks.begin("save", self._save, unsaved)
         elif unsaved and (leader := node.committed_configuration.get(node.leader_id or "")) is not None:
             self._tasks.begin("save", self._report, leader)
@@ -179,7 +179,9 @@ class TokenUses:
 
     async def _save(self, tokens: list[Token]) -> None:
         uses = tuple((token.create_revision, self.last_ms(token)) for token in tokens)
+        # Open reads go uncounted, so the uses are known only from when reads need a token.
+        known_since_ms = max(1, int(self._node.wall_s() * 1000)) if self._settings.auth_reads else 0
         try:
-            await self._node.propose(RecordUses(max(1, int(self._node.wall_s() * 1000)), uses), DEFAULT_TIMEOUT_S)
+            await self._node.propose(RecordUses(known_since_ms, uses), DEFAULT_TIMEOUT_S)
         except NodeError:
             self._next_save_s = self._now() + SAVE_PAUSE_S

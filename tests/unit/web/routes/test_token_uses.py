@@ -5,6 +5,7 @@ from datetime import datetime
 import pytest
 
 from minicloud.web.tokens.uses import SAVE_MS, SAVE_PAUSE_S, TICK_S
+from tests.support.world import RealWorld
 from tests.unit.web.credentials import TOKEN, listed, new_token, record_uses
 from tests.unit.web.watchers import Watcher
 
@@ -78,3 +79,17 @@ def test_no_token_is_called_unused_while_reads_are_open(make_world):
     new_token(world, "app")
     app = listed(world)["app"]
     assert (app["known_since"], app["uncounted"]) == (None, ["reads need no token, because auth_reads is off"])
+
+
+def test_uses_are_known_only_since_reads_have_needed_a_token(make_world):
+    world = make_world(auth_token=TOKEN, auth_reads=False)
+    record_uses(world)
+    world.ask("GET", "/kv/a", new_token(world, "reader"))
+    world.ask("PUT", "/kv/a", new_token(world, "writer"), b"")
+    world.wait_for(lambda: world.node().store.tokens.get("writer").used_ms, "the write is saved as a use")
+    world.pass_time(5)
+    closed_s = world.node().wall_s()
+    closed = RealWorld(world.cluster, auth_token=TOKEN, auth_reads=True)
+    record_uses(closed)
+    closed.pass_time(2 * TICK_S)
+    assert datetime.fromisoformat(listed(closed)["reader"]["known_since"]).timestamp() >= closed_s
