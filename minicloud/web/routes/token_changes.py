@@ -144,9 +144,9 @@ async def rotate_token(site: Site, request: KvRequest[TokenOptions]) -> Response
     asked_ttl_ms = lifetime_ms(body.ttl)
     while True:
         token = await _current(site, request)
-        ttl_ms = token.whole_ttl_ms or token.ttl_ms if asked_ttl_ms is None else asked_ttl_ms
+        ttl_ms = token.lifetime_ms if asked_ttl_ms is None else asked_ttl_ms
         secret, digest = issue_secret(site, ttl_ms)
-        granted_ms = _granted_grace_ms(site, token, grace_ms)
+        granted_ms = _granted_grace_ms(site, token, min(grace_ms, ttl_ms or grace_ms))
         deadline_ms = ceil(site.node.wall_s() * 1000) + granted_ms
         if await _change(site, request, token, RotateToken(token.name, digest, ttl_ms, granted_ms, deadline_ms)):
             break

@@ -172,7 +172,7 @@ def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Clou
     cluster.nodes["node1"].script += [succeed(None), ProposalUnresolved()]  # The first step is the ping.
     unknown = cloudctl("token", "create", "c")
     assert (unknown.status, unknown.out) == (6, b"")
-    assert "revoke it, and create it again" in unknown.err
+    assert "rotate it, with a grace of 0" in unknown.err
 
 
 def test_without_auth_token_there_is_nothing_to_guard(network: Network, cloudctl: Cloudctl) -> None:

@@ -12,6 +12,7 @@ from minicloud.kv.tokens import MAX_EARLIER_SECRETS
 from minicloud.wire.handshake import FORMAT
 from tests.sim.formats import world_in_upgrade
 from tests.sim.stage import elect, settle
+from tests.support.memory_http import encode_request
 from tests.support.world import RealWorld
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, edit, listed, new_token, record_uses, rotate
 from tests.unit.web.watchers import Watcher
@@ -108,6 +109,17 @@ def test_edits_at_once_lose_nothing(world):
     assert sorted(listed(world)["app"]["prefixes"]) == ["a/", "b/", "c/", "d/"]
 
 
+def test_a_transaction_gets_the_rights_that_its_token_has_when_the_body_arrives(world):
+    app = new_token(world, "app", read_only=True)
+    request = encode_request("POST", "/txn", app | JSON, b'{"then":[{"put":{"key":"a","value":"1"}}]}')
+    connection = world.connect()
+    connection.methods.append("POST")
+    connection.send(request[:-1])
+    assert edit(world, "app", **RESUME).code == 200
+    connection.send(request[-1:])
+    assert (connection.response().code, world.value("a")) == (200, b"1")
+
+
 def test_a_late_retry_of_an_edit_does_not_undo_a_later_one(world):
     new_token(world, "app", prefixes=["a/"])
     for key, field in (("1", "add"), ("2", "remove"), ("2", "remove"), ("1", "add")):
@@ -197,6 +209,14 @@ def test_a_rotation_renews_the_ttl_but_not_for_the_earlier_secret(world):
     for ttl, expected in (("2h", 7200), (None, 7200), ("never", 0), (None, 0)):
         rotate(world, "app", 0, ttl=ttl)
         assert parse_seconds(listed(world)["app"]["expires_in"] or "0") == pytest.approx(expected, abs=5)
+
+
+def test_no_earlier_secret_outlasts_the_new_ttl_by_the_clock(world, monkeypatch):
+    old = new_token(world, "app")
+    new = rotate(world, "app", "24h", ttl="1h")
+    later_s = world.node().wall_s() + 3601
+    monkeypatch.setattr(world.node(), "wall_s", lambda: later_s)
+    assert work(world, old, new) == [False, False]
 
 
 def test_the_leader_logs_each_change_without_a_secret(world, logged):
