@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import RotateToken
+from minicloud.kv.commands import CreateToken
 from minicloud.node.members import membership
 from minicloud.node.writes import proposals
 from minicloud.peer import handshake
@@ -14,7 +14,7 @@ from tests.sim.world import World
 
 PREVIOUS_FORMAT = FORMAT - 1
 
-NEW_COMMAND = RotateToken("shop", bytes(32))
+NEW_COMMAND = CreateToken("shop", bytes(32), created_ms=1, known_since_ms=1)
 """A command that needs the newest format."""
 
 

@@ -269,7 +269,7 @@ def rebuild(operator: ProductionOperator, back_up: str) -> None:
     operator.wait_for(hosts)
     assert "token" in operator.applications.wait_for_end("watch")
     restored = operator.follow("prod/client restore", typed="y")
-    assert "These tokens work again: ann, backup, shop-2." in restored
+    assert "These tokens work again: ann, backup, shop." in restored
     assert "The lock was lost" in operator.applications.wait_for_end("lock")
     operator.applications.start("watch", "lock")
     operator.applications.check("rebuilt")
