@@ -27,7 +27,7 @@ INTERCEPT = """(() => {
         const path = new URL(address, document.baseURI).href.slice(location.origin.length);
         const method = options?.method ?? "GET";
         requests.sent.push(`${method} ${path}`);
-        requests.searched.push(options?.headers?.["Minicloud-Contains"]);
+        requests.searched.push(options?.headers?.["Minicloud-Contains"] ?? options?.headers?.["Minicloud-Prefix"]);
         try {
             const response = await real(address, options);
             const body = await response.arrayBuffer();

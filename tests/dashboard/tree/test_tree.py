@@ -204,9 +204,12 @@ async def test_only_the_last_search_counts_and_not_every_letter_sends_a_request(
         """(() => {
             const real = window.fetch;
             window.held = [];
+            window.prefixes = [];
             window.fetch = async (path, options) => {
+                const prefix = options?.headers?.["Minicloud-Prefix"];
+                if (prefix) prefixes.push(prefix);
                 const response = await real(path, options);
-                if (String(path).includes("prefix=a&")) await new Promise((resolve) => { window.held.push(resolve); });
+                if (prefix === "a") await new Promise((resolve) => { window.held.push(resolve); });
                 return response;
             };
         })()"""
@@ -220,8 +223,9 @@ async def test_only_the_last_search_counts_and_not_every_letter_sends_a_request(
     await keys.search("ab")
     await keys.page.evaluate("(held.forEach((go) => go()), new Promise((resolve) => setTimeout(resolve, 0)))")
     assert await keys.names() == ["ab1", "abc1"]
-    requests = [url.partition("?")[2] for url in keys.requests()[before:] if "/kv?" in url]
-    assert [query.partition("&")[0] for query in requests] == ["prefix=a", "prefix=a", "prefix=ab", "prefix=ab"]
+    assert await keys.page.evaluate("prefixes") == ["a", "a", "ab", "ab"]
+    urls = [url for url in keys.requests()[before:] if "/kv?" in url]
+    assert ["prefix=" in url for url in urls] == [False] * 4, "proxies would log the text"
 
 
 @pytest_twisted.ensureDeferred

@@ -57,3 +57,12 @@ def test_the_text_may_come_in_a_header(world):
 def test_a_missing_or_bad_header_does_not_list_all_keys(world, query, text):
     headers = {} if text is None else {"Minicloud-Contains": text}
     assert world.ask("GET", f"/kv?contains_in_header{query}", headers).problem == "bad_parameter"
+
+
+def test_the_prefix_may_come_in_a_header(world):
+    world.apply(Put("a b/1", b""), Put("a+b/1", b""))
+    headers = {"Minicloud-Prefix": "a+b%2F"}
+    assert [item["key"] for item in world.ask("GET", "/kv?prefix_in_header", headers).json["items"]] == ["a+b/1"]
+    assert world.ask("GET", "/kv?prefix_in_header&count", headers).json["count"] == 1
+    assert world.ask("GET", "/kv?prefix_in_header&prefix=a", headers).problem == "bad_parameter"
+    assert world.ask("GET", "/kv?prefix_in_header").problem == "bad_parameter"
