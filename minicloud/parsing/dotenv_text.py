@@ -1,7 +1,7 @@
 """Parses a ``.env`` file as python-dotenv does.
 
 That library skips a line that it cannot parse, and takes a missing name from the environment. Both
-are errors here.
+are errors here. A name without ``=`` sets no variable there, so it gives no key.
 """
 
 from __future__ import annotations
@@ -17,12 +17,13 @@ _ASSIGNMENT = re.compile(
     r"""
     (?: export [^\S\n]+ )?+
     (?: '(?P<quoted_name> [^']++ )' | (?!') (?P<name> [^=\#\s]++ ) )
-    [^\S\n]*+ =
-    (?: [^\S\n]++ (?=\#)                                    # an empty value, and a comment
-      | [^\S\n]*+ (?: '(?P<single> (?: [^'\\] | \\[\s\S] )*+ )'
-                    | "(?P<double> (?: [^"\\] | \\[\s\S] )*+ )"
-                    | (?!['"]) (?P<unquoted> .*+ )
-                  )
+    [^\S\n]*+
+    (?: = [^\S\n]++ (?=\#)                                  # an empty value, and a comment
+      | = [^\S\n]*+ (?: '(?P<single> (?: [^'\\] | \\[\s\S] )*+ )'
+                      | "(?P<double> (?: [^"\\] | \\[\s\S] )*+ )"
+                      | (?!['"]) (?P<unquoted> .*+ )
+                    )
+      | (?P<no_value>)
     )
     [^\S\n]*+ (?: \#.* )? $
     """,
@@ -38,6 +39,7 @@ _REFERENCE = re.compile(r"\$\{(?P<name>[^}:]*+)(?::-(?P<default>[^}]*+))?(?P<end
 def assignments(text: str) -> Iterator[Assignment]:
     """Yield each assignment. Raises BadInput, whose message never contains a value."""
     variables = Variables()
+    without_value = set[str]()
     previous = ""
     position = 0
     line = 1
@@ -45,7 +47,9 @@ def assignments(text: str) -> Iterator[Assignment]:
     def resolve(reference: re.Match[str]) -> str:
         if not reference["end"]:
             return reference[0]
-        return variables.value_of(reference["name"], reference["default"], line, advice="set it above")
+        # python-dotenv ignores the default of a name that has appeared without a value.
+        default = None if reference["name"] in without_value else reference["default"]
+        return variables.value_of(reference["name"], default, line, advice="set it above")
 
     while (skipped := _SKIPPED.match(text, position)) and skipped.end() < len(text):
         line += skipped[0].count("\n")
@@ -54,19 +58,23 @@ def assignments(text: str) -> Iterator[Assignment]:
             raise BadInput("expected NAME=value, and after a closing quote at most a comment", line)
         reject_wrapped_base64(previous, found[0], line)
         name = found["name"] or found["quoted_name"]
-        variables.values[name] = _REFERENCE.sub(resolve, _unquoted(found))
-        yield Assignment(line, name, variables.values[name])
+        if found["no_value"] is None:
+            variables.values[name] = _REFERENCE.sub(resolve, _unquoted(found))
+            yield Assignment(line, name, variables.values[name])
+        elif name in variables.values:
+            raise BadInput("this name has no =, and so takes back the value of an earlier line; remove one", line)
+        else:
+            without_value.add(name)
         previous = found[0]
         position = found.end()
         line += found[0].count("\n")
 
 
-def is_valid(text: str) -> bool:
+def has_assignments(text: str) -> bool:
     try:
-        list(assignments(text))
+        return bool(list(assignments(text)))
     except BadInput:
         return False
-    return True
 
 
 def _unquoted(found: re.Match[str]) -> str:

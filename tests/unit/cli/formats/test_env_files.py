@@ -50,7 +50,7 @@ def test_our_environment_gives_no_value_and_is_not_overruled(
     assert "plum" not in str(raised.value)
 
 
-DOTENV_NAMES = ["A=", "B = ", "export C=", "'D E'=", "\tf:g=\xa0", "export =", "# A=", "H"]
+DOTENV_NAMES = ["A=", "B = ", "export C=", "'D E'=", "\tf:g=\xa0", "export =", "# A=", "H", "Z\nI=", "A\nJ="]
 DOTENV_PIECES = [
     *"xé \t\xa0\n#$'\"\\{}:=`",
     "$$",
@@ -67,14 +67,14 @@ DOTENV_PIECES = [
 
 
 def has_gap_for_python_dotenv(text: str) -> bool:
-    """Return whether the library skips a line, or finds no value for a name or a reference."""
-    known = set()
+    """Return whether the library skips a line, drops a value, or finds none for a reference."""
+    values: dict[str | None, str | None] = {}
     for binding in parse_stream(StringIO(text)):
         references = [each for each in parse_variables(binding.value or "") if isinstance(each, Variable)]
-        lacks_name = any(each.default is None and each.name not in known for each in references)
-        if binding.error or lacks_name or (binding.key is not None and binding.value is None):
+        lacks_name = any(values.get(each.name, each.default) is None for each in references)
+        if binding.error or lacks_name or (binding.value is None and values.get(binding.key) is not None):
             return True
-        known.add(binding.key)
+        values[binding.key] = binding.value
     return False
 
 
@@ -93,7 +93,8 @@ def test_the_format_dotenv_has_the_values_of_python_dotenv(seed: int, monkeypatc
             with pytest.raises(BadInput):
                 read(text, chosen="dotenv")
         else:
-            assert read(text, chosen="dotenv") == dotenv_values(stream=StringIO(text)), text
+            loaded = {name: value for name, value in dotenv_values(stream=StringIO(text)).items() if value is not None}
+            assert read(text, chosen="dotenv") == loaded, text
 
 
 @pytest.mark.parametrize(
