@@ -56,8 +56,11 @@ class TargetFolder:
                 names_by_key[key] = names_by_key.pop(own_key)
         return names_by_key
 
-    def check_new_keys(self, added: Collection[str], *, suggests_merge: bool = False) -> None:
-        """Raise click.ClickException if a new key gives the same variable as an existing key."""
+    def check_new_keys(self, added: Collection[str], *, are_variables: bool, suggests_merge: bool = False) -> None:
+        """Raise click.ClickException if a new key gives the same variable as an existing key.
+
+        Only in an env file are the new keys also compared with each other.
+        """
         for variable, new_keys in keys_by_variable(self._prefix, added).items():
             for key in self._existing.get(variable, ()):
                 # A colleague may just have added the same key. The node reports that conflict.
@@ -70,18 +73,15 @@ class TargetFolder:
                         f"{key.removeprefix(self._prefix)!r} in the file. To have both keys, use 'cloudctl put'. "
                         "Nothing was written."
                     )
-
-    def check_import(self, *, are_variables: bool) -> None:
-        # Raise click.ClickException if the file's names would give a variable a second key. Only in
-        # an env file are the new names also compared with each other.
-        added = [key for name in dict.fromkeys(self._names) if (key := self._prefix + name) not in self._similar]
-        self.check_new_keys(added, suggests_merge=are_variables)
-        for variable, keys in keys_by_variable(self._prefix, added).items():
-            if are_variables and len(keys) > 1:
+            if are_variables and len(new_keys) > 1:
                 raise click.ClickException(
-                    f"{named_keys(keys)} all give the variable {variable}, so 'cloudctl run' would fail. "
+                    f"{named_keys(new_keys)} all give the variable {variable}, so 'cloudctl run' would fail. "
                     "Keep one of them in the file. To have more, use 'cloudctl put'. Nothing was written."
                 )
+
+    def check_import(self, *, are_variables: bool) -> None:
+        added = [key for name in dict.fromkeys(self._names) if (key := self._prefix + name) not in self._similar]
+        self.check_new_keys(added, are_variables=are_variables, suggests_merge=are_variables)
 
     def list_warnings(self, added: Collection[str], values: Mapping[str, bytes]) -> list[str]:
         # Warn of each existing list that has a new key's variable, such as ``HOSTS_0``, among its

@@ -157,6 +157,7 @@ def test_a_variable_of_an_env_file_means_the_key_that_gives_it(cloudctl, world, 
     ("text", "form", "message"),
     [
         ("A_B=1", "env", "several keys give the variable A_B: 'shop/a-b', 'shop/a/b'"),
+        ("size=1\nSIZE=2", "env", "'shop/SIZE', 'shop/size' all give the variable SIZE"),
         ("PORT=1\nport=old", "env", "'PORT' and 'port' both mean the key 'shop/port'"),
         ("db.host=1", "env", "would be added beside"),
         ("DB_HOST=1", "properties", "would be added beside"),
