@@ -283,7 +283,7 @@ def test_status_remarks_on_a_failed_service_and_keeps_its_verdict(records: Recor
     before = cloudctl("status")
     records.now("web2", "failed", **FAILED)
     after = cloudctl("status")
-    remark = "Note: the service shop has an instance that has failed or is down. See: cloudctl rollout shop\n"
+    remark = "Note: the service shop has an instance that has failed or is unhealthy. See: cloudctl rollout shop\n"
     assert after.status == before.status
     assert after.err.partition("Verdict")[2] == before.err.partition("Verdict")[2] + remark
     assert f"See: cloudctl rollout shop --server {SERVER}\n" in cloudctl("status", "--server", SERVER).err
