@@ -427,7 +427,7 @@ async def test_a_value_that_was_already_stored_has_no_roll(node: Node, browser: 
 
 
 @pytest_twisted.ensureDeferred
-async def test_an_error_in_on_change_is_amber_until_a_call_succeeds(node: Node, browser: Browser) -> None:
+async def test_an_error_in_on_change_is_red_until_a_call_succeeds(node: Node, browser: Browser) -> None:
     with (
         Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv,
         kv.settings(Shop, "shop/", service="shop", on_change=lambda shop: 1 / shop.pool),
@@ -435,8 +435,8 @@ async def test_an_error_in_on_change_is_amber_until_a_call_succeeds(node: Node, 
         keys = await open_pool(browser, node)
         await keys.edit("0")
         revision = stored(node, "shop/pool")["revision"]
-        warning = f"shop warns: on_change has raised ZeroDivisionError for revision {revision}"
-        await until_remarks(keys.page, ["warn", warning])
+        reason = f"on_change has raised ZeroDivisionError for revision {revision}"
+        await until_remarks(keys.page, ["bad", f"shop reports “failed” (1 of 1). {reason}"])
         await until_remarks(keys.page, applied(revision_in(await keys.edit("9")), service="shop is current again"))
 
 

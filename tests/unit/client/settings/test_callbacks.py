@@ -45,18 +45,21 @@ def test_an_error_is_logged_without_its_text_and_ends_nothing(program: Program, 
     assert "hunter2" not in caplog.text
 
 
-def test_the_record_warns_of_an_error_until_a_call_succeeds(program: Program) -> None:
+def test_an_error_fails_the_instance_until_a_call_succeeds(program: Program) -> None:
     program.start(service="shop", on_change=lambda shop: int(shop.password or 0))
     for password in ("hunter2", "hunter3"):
         program.write({"a/password": password})
         (record,) = program.records()
-        warning = f"on_change has raised ValueError for revision {record['newest_revision']}"
-        assert (record["state"], record["warning"]) == ("waiting", warning)
-        assert record["reason"] == f"on_change has not applied revision {record['newest_revision']}; {warning}"
+        assert (record["state"], record["has_failed"], record["newest_id"]) == ("failed", True, "")
+        assert record["reason"] == f"on_change has raised ValueError for revision {record['newest_revision']}"
     program.write({"a/port": "8o"})
-    assert program.records()[0]["reason"] == f"'a/port': expected int (invalid); note: {warning}"
+    assert program.records()[0]["reason"] == "'a/port': expected int (invalid)"
+    program.write({"a/port": 1})
+    assert program.records()[0]["reason"] == record["reason"]
     program.write({"a/port": 2, "a/password": 7})
-    assert [(each["warning"], each["reason"]) for each in program.records()] == [("", "")]
+    assert [(each["state"], each["has_failed"], each["reason"]) for each in program.records()] == [
+        ("current", False, "")
+    ]
 
 
 def test_an_error_after_a_start_from_the_cache_reaches_the_first_record(program: Program, tmp_path) -> None:
@@ -65,7 +68,7 @@ def test_an_error_after_a_start_from_the_cache_reaches_the_first_record(program:
     live = program.start(cache=tmp_path / "cache", service="shop", on_change=lambda shop: 1 / 0)
     program.regain_cluster()
     program.network.result(live.sync())
-    assert "ZeroDivisionError" in program.records()[0]["warning"]
+    assert "ZeroDivisionError" in program.records()[0]["reason"]
 
 
 def test_a_call_may_sync_and_close_the_settings(network: Network, program: Program, caplog) -> None:
@@ -149,6 +152,7 @@ def test_a_change_counts_as_applied_only_when_its_call_has_returned(network: Net
     calls[2].errback(ValueError())
     assert program.records()[0]["applied_revision"] == first["revision"]
     program.write({"a/port": 3})
+    assert [(each["state"], each["has_failed"]) for each in program.records()] == [("waiting", False)]
     calls[3].callback(None)
     (last,) = program.records()
     assert last["state"] == "current"
