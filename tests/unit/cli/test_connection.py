@@ -122,12 +122,12 @@ class Surroundings:
         os.environ.update(each.split("=") for each in variables.split())
 
     def target_of_cloudctl(self, options: str = "") -> str:
-        done = self.cloudctl("put", "k", "v", *options.split())
+        done = self.cloudctl("put", "result", "v", *options.split())
         assert done.status == 0, done.err
         return self._last_target()
 
     def target_of_python(self, *servers: str, **arguments: str) -> str:
-        self.network.result(TwistedClient.from_env(*servers, **arguments).put("k", "v"))
+        self.network.result(TwistedClient.from_env(*servers, **arguments).put("result", "v"))
         return self._last_target()
 
     def enter(self, command: str, options: str) -> str:
@@ -220,7 +220,7 @@ def test_two_differing_tokens_are_refused_unless_an_option_chooses(
 ) -> None:
     shell.export(f"MINICLOUD_CLIENT={folder} AUTH_TOKEN={token}")
     for options in ((), ("-s", "prod2")):
-        refused = shell.cloudctl("put", "k", "v", *options)
+        refused = shell.cloudctl("put", "result", "v", *options)
         assert (refused.status, "different tokens" in refused.err, token in refused.err) == (2, True, False)
     with pytest.raises(ValueError, match="AUTH_TOKEN and the folder of MINICLOUD_CLIENT"):
         shell.target_of_python()
@@ -290,7 +290,7 @@ def test_the_users_own_token_does_not_yield_because_a_lock_has_passed_it_on(shel
 def test_a_line_of_the_shell_that_names_another_folder_does_not_get_the_shells_token(
     shell: Surroundings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    Path("lines").write_text("put k v\nput k v --client open\nput k v -s http://x\n")
+    Path("lines").write_text("put result v\nput result v --client open\nput result v -s http://x\n")
     with open("lines") as lines:
         monkeypatch.setattr(sys, "stdin", lines)
         assert shell.cloudctl("--client", "prod", "shell").status == 0
@@ -358,7 +358,7 @@ def test_a_401_names_the_option_if_a_token_was_withheld(
     for command in commands:
         shell.enter(command, "-s x")
     shell.network.serve("x:80", always=problem(401, "unauthorized"))
-    assert ("--pass-connection" in shell.cloudctl("put", "k", "v").err) == is_named
+    assert ("--pass-connection" in shell.cloudctl("put", "result", "v").err) == is_named
     with pytest.raises(Unauthorized) as refusal:
         shell.target_of_python()
     assert ("--pass-connection" in str(refusal.value)) == is_named
@@ -382,7 +382,7 @@ def test_an_inherited_fence_applies_at_every_address_of_its_cluster_and_nowhere_
     shell.enter("lock", "--client prod")
     shell.export(exported)
     shell.network.seen.clear()
-    done = shell.cloudctl("put", "k", "v", *options.split())
+    done = shell.cloudctl("put", "result", "v", *options.split())
     assert (done.status, len(shell.network.seen)) == (0, requests)
     assert ("fence=k" in shell.network.seen[-1].uri) == is_fenced
     assert ("at https://prod:443, so its fence does not guard this write to https://test" in done.err) != is_fenced
@@ -421,7 +421,7 @@ def test_a_401_says_why_no_token_was_sent(shell: Surroundings, refusal) -> None:
     reason = "No token was sent to http://x:80: the client folder's token is for HTTPS"
     shell.network.serve("x:80", always=refusal)
     shell.export("MINICLOUD_CLIENT=prod")
-    for command in ("get k", "put k v", "watch k", "export"):
+    for command in ("get k", "put result v", "watch k", "export"):
         done = shell.cloudctl(*command.split(), "-s", "http://x")
         assert (done.status, reason in done.err) == (1, True), done.err
     assert "No token was sent" not in shell.cloudctl("get", "k", "-s", "http://x", "--token-file", "own").err
@@ -479,14 +479,14 @@ def test_a_job_finds_the_new_token_in_the_file_of_its_lock(shell: Surroundings, 
     assert "fence=k" in shell.network.seen[-1].uri
 
     shell.export("AUTH_TOKEN=the-jobs-own")
-    assert shell.cloudctl("put", "k", "v").status == 1
+    assert shell.cloudctl("put", "result", "v").status == 1
 
 
 def test_a_job_takes_no_token_from_a_folder_that_is_now_for_another_cluster(shell: Surroundings) -> None:
     shell.enter("lock", "--client prod")
     shutil.copytree("test", "prod", dirs_exist_ok=True)
     revoke_all_but(shell, "test-token")
-    assert shell.cloudctl("put", "k", "v").status == 1
+    assert shell.cloudctl("put", "result", "v").status == 1
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no /dev/fd")
@@ -495,7 +495,7 @@ def test_a_job_does_not_take_its_own_descriptor_for_the_tokens_file(shell: Surro
         shell.enter("lock", f"--client prod --token-file /dev/fd/{file.fileno()}")
         os.dup2(unrelated.fileno(), file.fileno())
         revoke_all_but(shell, "plain-token")
-        assert shell.cloudctl("put", "k", "v").status == 1
+        assert shell.cloudctl("put", "result", "v").status == 1
 
 
 @pytest.mark.parametrize(("options", "file"), TOKEN_FILES)
@@ -529,7 +529,7 @@ def test_a_job_keeps_servers_that_were_given_explicitly(shell: Surroundings, opt
     shell.enter("lock", f"--client prod {options}")
     shell.export(exported)
     move_prod(shell)
-    assert shell.cloudctl("put", "k", "v").status == 5
+    assert shell.cloudctl("put", "result", "v").status == 5
 
 
 def test_each_run_of_a_watch_gets_the_current_servers(shell: Surroundings) -> None:
@@ -558,9 +558,9 @@ def test_a_job_keeps_its_cluster_if_the_folder_is_a_link_that_changes(shell: Sur
 def test_the_shell_keeps_the_servers_that_a_line_has_found(shell: Surroundings, monkeypatch) -> None:
     def lines():
         move_prod(shell)
-        yield ["put", "k", "v"]
+        yield ["put", "result", "v"]
         shell.network.dialled.clear()
-        yield ["put", "k", "v"]
+        yield ["put", "result", "v"]
 
     monkeypatch.setattr("minicloud.cli.commands.shell._read_script", lines)
     assert shell.cloudctl("--client", "prod", "shell").status == 0

@@ -214,7 +214,7 @@ def test_a_proof_covers_every_field_of_the_handshake():
         ("format", FORMAT + 1),
     ):
         assert not is_proof(proof, SECRET, DIALLER, msgspec.structs.replace(hello, **{field: value}), challenge), field
-    for field, value in (("cluster_id", ""), ("instance_id", "i3"), ("nonce", nonce()), ("format", 9)):
+    for field, value in (("cluster_id", ""), ("instance_id", "i3"), ("nonce", nonce()), ("format", FORMAT + 1)):
         other = msgspec.structs.replace(challenge, **{field: value})
         assert not is_proof(proof, SECRET, DIALLER, hello, other), field
 

@@ -9,9 +9,7 @@ import pytest
 
 from minicloud.client import Client, Unavailable
 from minicloud.client.transports import http1, pooled
-from tests.unit.client.transports.test_socket_transport import CHUNKED, OK, TIMEOUT_S, serve
-
-__all__ = ["serve"]
+from tests.unit.client.transports.scripted_sockets import CHUNKED, OK, TIMEOUT_S
 
 pytestmark = pytest.mark.medium
 
@@ -30,10 +28,10 @@ def raise_in(monkeypatch, owner, name, error):
     original = getattr(owner, name)
     errors = [error]
 
-    def interrupted(*arguments):
+    def interrupted(*arguments, **options):
         if errors and sys._getframe(1).f_globals["__name__"].startswith(("minicloud.", "httpcore.")):
             raise errors.pop()
-        return original(*arguments)
+        return original(*arguments, **options)
 
     monkeypatch.setattr(owner, name, interrupted)
 

@@ -154,7 +154,8 @@ def test_a_change_is_sent_within_a_quarter_of_a_second(stage, change):
     assert page.fresh("cluster")
 
 
-def test_all_clients_get_the_same_events(stage):
+def test_all_clients_get_the_same_events(stage, monkeypatch):
+    monkeypatch.setattr(stage.cluster.nodes["node1"], "wall_s", lambda: 1_800_000_000.0)  # The status has the time.
     pages = [stage.watch() for _ in range(3)]
     stage.pass_time(3.3)
     assert pages[0].body == pages[1].body == pages[2].body
