@@ -566,3 +566,29 @@ def test_the_shell_keeps_the_servers_that_a_line_has_found(shell: Surroundings, 
     assert shell.cloudctl("--client", "prod", "shell").status == 0
     assert shell.network.dialled == ["prod2:443"]
     assert os.environ["MINICLOUD_SERVER"] == "https://prod2:443"
+
+
+def test_lines_of_the_shell_share_a_client_until_the_options_change_or_a_line_fails(
+    shell: Surroundings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connect = invocation._connect
+    timeouts_s = []
+
+    def counted(options):
+        timeouts_s.append(options.timeout_s)
+        return connect(options)
+
+    lines = [
+        "put k v",
+        "put k v -o json",
+        "put k v --timeout 3s",
+        "put k v --timeout 3s",
+        "put k",
+        "put k v --timeout 3s",
+    ]
+    monkeypatch.setattr(invocation, "_connect", counted)
+    monkeypatch.setattr("minicloud.cli.commands.shell.is_interactive", lambda: True)
+    monkeypatch.setattr("minicloud.cli.commands.shell._edit_lines", lambda _starting: None)
+    monkeypatch.setattr("minicloud.cli.commands.shell._read_words", iter([*map(str.split, lines), None]).__next__)
+    assert shell.cloudctl("-s", "open", "shell").status == 0
+    assert timeouts_s == [10, 3, 3]
