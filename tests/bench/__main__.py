@@ -16,6 +16,7 @@ from pathlib import Path
 from minicloud import __version__
 from tests.bench import (
     applying,
+    bulk,
     callers,
     clients,
     distance,
@@ -57,6 +58,7 @@ PARTS = {
     "distance": distance.measure_distance,
     "watches": streams.measure_watches,
     "transfers": streams.measure_transfers,
+    "bulk": bulk.measure_bulk,
     "apply": applying.measure_apply,
     "find": finding.measure_find,
     "move": routes.measure_move,
