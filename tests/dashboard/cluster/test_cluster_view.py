@@ -238,11 +238,15 @@ async def test_the_cluster_is_visible_without_a_token(browser: Browser, make_nod
 
 @pytest_twisted.ensureDeferred
 async def test_the_page_fits_on_screens_of_all_widths(browser: Browser, nodes: FakeNodes) -> None:
+    change_status(nodes, "node1", term=3_195_158_327)
     page = await open_live(browser, nodes)
+    await page.until_text("fact-term", "3195158327")
+    height_of = "document.getElementById('fact-{}').offsetHeight".format
     for width in (360, 390, 820, 1280, 2200):
         await page.resize(width, 800)
         await page.until(f"innerWidth === {width}")
         assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), width
+        assert await page.evaluate(height_of("term")) == await page.evaluate(height_of("keys")), width
 
 
 @pytest_twisted.ensureDeferred
