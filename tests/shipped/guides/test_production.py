@@ -268,7 +268,7 @@ def rebuild(operator: ProductionOperator, back_up: str) -> None:
     operator.start(*hosts)
     operator.wait_for(hosts)
     assert "token" in operator.applications.wait_for_end("watch")
-    restored = operator.follow("prod/client restore", typed="y")
+    restored = operator.follow("prod/client restore")
     assert "These tokens work again: ann, backup, shop." in restored
     assert "The lock was lost" in operator.applications.wait_for_end("lock")
     operator.applications.start("watch", "lock")
@@ -286,15 +286,14 @@ def practise(operator: ProductionOperator) -> None:
     init, node = operator.read("init practice").block.text.splitlines()
     operator.run(f"{init}\n({node} > practice.log 2>&1 & echo $! > practice.pid)")
     operator.run("until cloudctl --client practice/client status --check; do sleep 0.5; done")
-    restore_and_list = answering("y", operator.read("practice/client restore").block.text)
-    printed = operator.run(restore_and_list)
-    assert "The cluster has 0 keys now." in printed
+    printed = operator.follow("practice/client restore")
+    assert "keys restored" in printed
     assert "shop/config/step" in printed
     operator.stop("practice")
 
     # Even with the real cluster's addresses, the practice's folder is of no use there.
     operator.run("cp prod/client/servers practice/client")
-    assert "certificate" in operator.terminal.paste(restore_and_list)
+    assert "certificate" in operator.terminal.paste(operator.read("practice/client restore").block.text)
     assert operator.terminal.status != 0
     operator.run("rm -r practice")
 
@@ -415,7 +414,7 @@ def test_behind_nginx_a_practice_changes_nothing_and_a_service_outlives_a_rebuil
     start_nginx(operator, NEW_HOSTS)
     name_nodes_directly(operator, NEW_HOSTS)
     operator.wait_for(NEW_HOSTS)
-    assert "The cluster has 0 keys now." in operator.follow("prod/client restore", typed="y")
+    assert "keys restored" in operator.follow("prod/client restore")
     assert operator.run("cloudctl get color").strip() == "blue"
 
     operator.run("cloudctl put shop/config/step rebuilt")
