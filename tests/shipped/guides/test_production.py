@@ -286,14 +286,15 @@ def practise(operator: ProductionOperator) -> None:
     init, node = operator.read("init practice").block.text.splitlines()
     operator.run(f"{init}\n({node} > practice.log 2>&1 & echo $! > practice.pid)")
     operator.run("until cloudctl --client practice/client status --check; do sleep 0.5; done")
-    printed = operator.follow("practice/client restore")
+    restore_and_list = operator.read("practice/client restore").block.text
+    printed = operator.run(restore_and_list)
     assert "keys restored" in printed
     assert "shop/config/step" in printed
     operator.stop("practice")
 
     # Even with the real cluster's addresses, the practice's folder is of no use there.
     operator.run("cp prod/client/servers practice/client")
-    assert "certificate" in operator.terminal.paste(operator.read("practice/client restore").block.text)
+    assert "certificate" in operator.terminal.paste(restore_and_list)
     assert operator.terminal.status != 0
     operator.run("rm -r practice")
 
