@@ -38,6 +38,7 @@ OUTCOME_UNKNOWN = {
 
 WITHOUT_EFFECT = [
     errors.TokenGone("shop"),
+    errors.RightLost("The token may no longer write this key."),
     errors.NotLeader(None),
     errors.ProposalLost(None),
     errors.CheckFailed("k", 7),
