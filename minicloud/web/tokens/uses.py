@@ -51,8 +51,8 @@ class UsesDocument(msgspec.Struct):
 
     node_id: str
     """The member that sends this document."""
-    uses: list[tuple[Count, Count]]
-    """Pairs of a token's ``create_revision`` and its last use, as a Unix time in milliseconds."""
+    uses: dict[Count, Count]
+    """The last use of each token, by its ``create_revision``, as a Unix time in milliseconds."""
     counts_reads: bool
     """Whether reads on this member need a token."""
 
@@ -88,7 +88,7 @@ class TokenUses:
 
     def _document(self) -> UsesDocument:
         self._note_recent()
-        return UsesDocument(self._node.node_id, list(self._used_ms.items()), bool(self._settings.auth_reads))
+        return UsesDocument(self._node.node_id, dict(self._used_ms), bool(self._settings.auth_reads))
 
     def answer(self, other: UsesDocument) -> UsesDocument:
         """Take part in an exchange that another member has begun."""
@@ -98,7 +98,7 @@ class TokenUses:
         return own
 
     def _merge(self, document: UsesDocument) -> None:
-        for token_id, used_ms in document.uses:
+        for token_id, used_ms in document.uses.items():
             self._used_ms[token_id] = max(used_ms, self._used_ms.get(token_id, 0))
 
     async def gather(self) -> list[str]:
