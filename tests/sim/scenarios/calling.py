@@ -68,7 +68,12 @@ def restore_while_the_proxy_is_cut_off() -> None:
 
 def resume_a_mirror_after_a_forget() -> None:
     """A mirror has missed a value that is forgotten by the time it reconnects."""
-    _check(kept.load(kept.FOLDER / "mirror_resumes_after_a_forget.json").plan)
+    faults = [
+        Fault(at_s=0.5, kind=kind, pick=0.0, for_s=1.5, amount=0.5) for kind in ("freeze_program", "reset_program")
+    ]
+    puts = [Request(0.7 + number / 20, "put", "k0", 0.8, amount=number) for number in range(4)]
+    forgets = [Request(1.2 + number / 10, "forget", "k0", 0.8, amount=number) for number in range(3)]
+    _run(faults, [Request(0.1, "mirror", "k0", 0.0), *puts, *forgets], 2.5)
 
 
 def mirror_on_a_follower_that_lags() -> None:
