@@ -61,3 +61,4 @@ class SnapshotMeta:
     # Log index at which ``configuration`` took effect, usually the index of its entry. A cluster
     # created from a backup or by recovery has no entry for its first configuration.
     configuration_index: int
+    term_jumps: tuple[tuple[int, int], ...] = ()  # Those of ``RaftLog.term_jumps`` up to ``index``.

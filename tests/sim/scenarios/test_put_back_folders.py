@@ -71,6 +71,16 @@ def test_it_does_not_matter_whose_log_is_longer_or_in_a_snapshot(snapshot_entrie
     check_rebuilt(put_back(late_writes, snapshot_entries=snapshot_entries), new_writes)
 
 
+def test_the_old_folder_is_kept_also_if_the_others_have_restarted_from_a_snapshot():
+    world = put_back(late_writes=3, snapshot_entries=5)
+    put(world, "new", 40)
+    world.run(1.0)
+    for name in ("n1", "n2"):
+        world.restart(name)
+    elect(world)
+    check_rebuilt(world, new_writes=1)
+
+
 def check_rebuilt(world, new_writes):
     put(world, "new", new_writes)
     world.run(1.0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from attrs import evolve
 
 from minicloud.raft.election import FIRST_TERM_S, TERMS_PER_S
 from minicloud.raft.entries import Entry
@@ -79,3 +80,12 @@ def test_the_log_remembers_where_its_terms_jump_as_long_as_those_entries_count()
     assert not log.term_jumps
     log.append([Entry(10 * index, index) for index in range(10, 30)])
     assert len(log.term_jumps) == MAX_TERM_JUMPS and log.term_jumps[-1] == (29, 290)
+
+
+def test_a_snapshot_brings_the_jumps_that_it_covers() -> None:
+    snapshot = evolve(meta(6, 20), term_jumps=((3, 9), (6, 20)))
+    assert list(RaftLog(snapshot, entries(7, 30)).term_jumps) == [(3, 9), (6, 20), (7, 30)]
+    assert list(RaftLog(snapshot, entries(4, 9, 10, 20)).term_jumps) == [(3, 9), (6, 20)]
+    log = RaftLog(None, entries(1, 5))
+    log.reset_to(snapshot)
+    assert list(log.term_jumps) == [(3, 9), (6, 20)]
