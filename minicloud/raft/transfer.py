@@ -8,6 +8,7 @@ from minicloud.raft.state import Leadership, State, Transfer
 
 
 def best_voter(raft: State) -> str | None:
+    """Return the most up-to-date responsive voter other than this server, or None."""
     heard = [voter for voter in raft.configuration.voters if voter in raft.progress and raft.is_active(voter)]
     return max(heard, key=lambda voter: raft.progress[voter].match_index, default=None)
 

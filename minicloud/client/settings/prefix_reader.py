@@ -247,6 +247,7 @@ async def _follow(watch: ResumingWatch, values: Mapping[str, bytes], burst: _Bur
 
 
 def events_of(batch: EventBatch) -> Iterator[WatchEvent]:
+    """Raises InvalidResponse."""
     for name, data, event_id in batch.events:
         if (event := responses.watch_event(batch.stream, name, data, event_id)) is not None:
             yield event

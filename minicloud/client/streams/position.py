@@ -22,6 +22,7 @@ class WatchPosition:
 
     @property
     def passed_revision(self) -> int:
+        """The revision of the last event id, if all its events have arrived. Otherwise 0."""
         return int(self.last_id) if not self.is_listing and self.last_id.isdecimal() else 0
 
     @property

@@ -147,6 +147,7 @@ def _read_key(store: Store, key: str) -> Record:
 
 
 def _is_folder_marker(key: str, record: Record) -> bool:
+    """Return whether a key only stands for a folder, as those that Consul's tools create."""
     return key.endswith("/") and not record.value
 
 

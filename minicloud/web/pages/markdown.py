@@ -43,6 +43,8 @@ def plain_text(tokens: list[Token]) -> str:
 
 
 class Anchors:
+    """Gives the headings of one page the anchors that they have on GitHub."""
+
     def __init__(self) -> None:
         self._seen: Counter[str] = Counter()
 
