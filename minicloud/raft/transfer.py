@@ -44,8 +44,8 @@ def send_timeout_now(raft: State, lead: Leadership) -> None:
 
 
 def tick(raft: State, lead: Leadership) -> None:
-    # Abandon the transfer after an election timeout. A transfer blocks writes, and must not block
-    # them for longer than an election would.
+    """Abandon the transfer after an election timeout."""
+    # A transfer blocks writes, and must not block them for longer than an election would.
     if lead.transfer is None:
         return
     lead.transfer.elapsed += 1
