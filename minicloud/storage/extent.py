@@ -68,8 +68,10 @@ class Extent(Struct, frozen=True):
 
 
 def read_any_extent(files: Files) -> tuple[str, Extent | None]:
-    # Return the instance id in ``extent.record`` and its content, for a folder without identity.
-    # Raises as ``read_record``.
+    """Return the instance id and the extent of a folder without identity.
+
+    Raises as ``read_record``.
+    """
     instance_id = read_owner(files, EXTENT_RECORD)
     return instance_id, read_record(files, EXTENT_RECORD, instance_id, Extent)
 

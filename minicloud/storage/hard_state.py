@@ -26,8 +26,10 @@ def decode_hard_state(data: bytes, file: str) -> HardState:
 
 
 def read_hard_state(files: Files) -> HardState:
-    # Raises Damaged if the term and the vote are missing (without them a node could vote twice) or
-    # differ from what was written, and UnsupportedFormat if a later version wrote them.
+    """Raises Damaged if the term and the vote are missing or differ from what was written.
+
+    Without them, a node could vote twice. Raises UnsupportedFormat if a later version wrote them.
+    """
     file = files.describe(HARD_STATE_FILE)
     try:
         return decode_hard_state(read_all(files, HARD_STATE_FILE), file)

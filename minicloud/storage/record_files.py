@@ -30,8 +30,10 @@ class _OwnedRecord(Struct):
 
 
 def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -> Record | None:
-    # Return None if the record is missing, or was written for another instance. Raises Damaged, or
-    # UnsupportedFormat if a later version wrote it.
+    """Return None if the record is missing, or was written for another instance.
+
+    Raises Damaged, or UnsupportedFormat if a later version wrote it.
+    """
     envelope = _read_envelope(files, name)
     if envelope is None or envelope.instance_id != instance_id:
         return None

@@ -30,8 +30,10 @@ def detecting_full_disk(files: Files, path: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def opening(files: Files, path: str) -> Iterator[None]:
-    # Like ``detecting_full_disk``, around a call that only opens or creates a file. A missing
-    # permission raises FolderUnreachable.
+    """Like ``detecting_full_disk``, around a call that only opens or creates a file.
+
+    A missing permission raises FolderUnreachable.
+    """
     try:
         with detecting_full_disk(files, path):
             yield

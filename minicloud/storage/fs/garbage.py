@@ -40,8 +40,10 @@ class Garbage:
         self._paths.append(path)
 
     def step(self) -> None:
-        # Remove one file, or cut SLICE_BYTES off the end of a large file. Raises OSError if the
-        # folder cannot be synced.
+        """Remove one file, or cut SLICE_BYTES off the end of a large file.
+
+        Raises OSError if the folder cannot be synced.
+        """
         if not self._paths:
             return
         if self._steps_to_wait:

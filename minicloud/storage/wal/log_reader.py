@@ -53,8 +53,7 @@ class LogContent:
         return self.first_index == snapshot.index + 1 or self.holds(snapshot.index, snapshot.term)
 
     def put(self, entries: Sequence[Entry]) -> bool:
-        # Replace all entries at or after ``entries[0].index``. Return False if that would leave a
-        # gap.
+        """Replace all entries from ``entries[0].index`` on. Return False if that leaves a gap."""
         index = entries[0].index
         if index > self.next_index or entries[-1].index != index + len(entries) - 1:
             return False
