@@ -124,8 +124,11 @@ class DiskTrouble:
                 self._guard(partial(self.pause, error))
 
     def halt_if_caused_by_lost_data(self, error: Exception) -> bool:
-        # Return whether a lost file explains ``error``. If so, the node halts, and the process must
-        # not exit, because its memory may be the last copy of the data.
+        """Return whether a lost file explains ``error``.
+
+        If so, the node halts, and the process must not exit, because its memory may be the last
+        copy of the data.
+        """
         if not (self._driver.is_running and isinstance(error, StorageError)):
             return False
         with suppress(FolderUnreachable):

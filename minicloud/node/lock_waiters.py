@@ -225,8 +225,11 @@ class LockWaiters:
         return left
 
     def tick(self) -> None:
-        # Remove the tickets that have had no request for too long. If this node no longer leads,
-        # fail the requests instead, so that their clients go to the new leader.
+        """Remove the tickets that have had no request for too long.
+
+        If this node no longer leads, fail the requests instead, so that their clients go to the new
+        leader.
+        """
         store = self._driver.store
         now = self._reactor.seconds()
         if not (self._locks or store.queues or self._absent_since_s or self._pending_releases):

@@ -122,14 +122,14 @@ class Expiry:
         self._not_before_s = 0.0  # Earliest time for the next Expire. Infinite while an Expire is pending.
 
     def left_s(self, store: Store, key: str, record: Timed) -> float | None:
-        # Return the remaining ttl in seconds, as this node measures it; None for a permanent key.
+        """Return the remaining ttl as this node measures it; None for a permanent key."""
         if not record.ttl_ms:
             return None
         left_s = self._left_s(store, record, self._began_s(record, self._timers.get(key)))
         return min(max(0.0, left_s), record.ttl_ms / 1000)
 
     def tick(self, store: Store) -> None:
-        # Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due.
+        """Propose to remove expired keys and old outcomes, or a checkpoint, if one is due."""
         has_ttls = bool(store.ttl_changes or self._priority_changes or self._timers.count)
         seen_index = self._seen_index
         self._seen_index = store.applied_index

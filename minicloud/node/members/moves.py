@@ -81,8 +81,7 @@ class Moves:
             driver.links.peer_moved(member, request.raft_addr)
 
     def check_move(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
-        # Raise ChangeRejected if the request comes from a clone, if its address is taken, or if the
-        # leader has not reached the member at that address yet.
+        """Raise ChangeRejected for a clone, or for an address that is taken or not yet reached."""
         if self._is_from_clone(present, request):
             self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(

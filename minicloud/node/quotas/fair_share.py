@@ -32,8 +32,10 @@ OPEN_SHARE = 0.9  # Share of a capacity that any token may fill.
 
 
 def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
-    # Return whether a token that already holds ``held`` must be refused more. ``used`` is what all
-    # tokens hold together. ``reserve`` is additional capacity beyond ``limit``.
+    """Return whether a token that already holds ``held`` must be refused more.
+
+    ``used`` is what all tokens hold together. ``reserve`` is additional capacity beyond ``limit``.
+    """
     free = limit + reserve - used
     return used >= OPEN_SHARE * limit and held >= max(1, free)
 
@@ -48,8 +50,10 @@ class FairShare:
         self._asked_waiters: Counter[int] = Counter()
 
     def admit(self, command: Command, on_outcome: OnOutcome) -> OnOutcome | ShareTaken:
-        # Return ShareTaken if the command must not be proposed. Otherwise, return the callback to
-        # propose it with, in place of ``on_outcome``.
+        """Return ShareTaken if the command must not be proposed.
+
+        Otherwise, return the callback to propose it with, in place of ``on_outcome``.
+        """
         store = self._store()
         if isinstance(command, IdempotentRequest):
             if store.outcomes.get(command.id) is not None:

@@ -129,8 +129,8 @@ class CleanUps:
                 self.request()
 
     def clear_forgotten(self, index: int, now: float) -> None:
-        # Keep cleaning up until no file has data from before the Forget at ``index``. The progress
-        # is read from the files themselves, so the work continues after a restart.
+        """Keep cleaning up until no file has data from before the Forget at ``index``."""
+        # The progress is read from the files themselves, so the work continues after a restart.
         if not self._storage.may_hold_up_to(index):
             self._clear_forgotten_at_s = None
         elif self._clear_forgotten_at_s is None:

@@ -69,8 +69,9 @@ class _OutgoingTransfer:
         return self.is_retry_due or self.sent_offset < end
 
     def chunk(self, term: int) -> InstallSnapshot:
-        # Raises Damaged. Once the follower has the whole snapshot, we resend the last byte to ask
-        # whether it has installed the snapshot.
+        """Raises Damaged."""
+        # Once the follower has the whole snapshot, we resend the last byte to ask whether it has
+        # installed the snapshot.
         total = self.source.total_bytes
         if self.is_retry_due:
             self.sent_offset = min(self.offset, total - 1)
@@ -284,8 +285,10 @@ class SnapshotReceiver:
         self._wake()
 
     def install(self, meta: SnapshotMeta) -> Store | None:
-        # Durably replace the log on disk with the received snapshot. Return the new store, or None
-        # if this node already has that snapshot or a newer one.
+        """Durably replace the log on disk with the received snapshot.
+
+        Return the new store, or None if this node already has that snapshot or a newer one.
+        """
         transfer = self._transfer
         assert transfer is not None and transfer.incoming.meta == meta, "this snapshot was not received"
         is_installed = self._storage.install_snapshot(transfer.incoming)
@@ -301,7 +304,7 @@ class SnapshotReceiver:
         )
 
     def review(self, applied_index: int) -> None:
-        # Give up the transfer if this node no longer needs the snapshot, or the sender has stopped.
+        """Give up the transfer if the snapshot is no longer needed, or the sender has stopped."""
         transfer = self._transfer
         if transfer is None:
             return
