@@ -41,8 +41,10 @@ class StepTaker:
     _read_bytes: int = field(default=0, init=False)
 
     def take(self, revision: int, command: ConsulSteps) -> StepsDone:
-        # Try all steps, even after a failure, as Consul does. If any step fails, the caller must
-        # roll back the changes of the other steps.
+        """Try all steps, even after a failure, as Consul does.
+
+        If any step fails, the caller must roll back the changes of the other steps.
+        """
         failures = []
         for number, step in enumerate(command.steps):
             old = self._get(step.key)
