@@ -93,8 +93,7 @@ class NodeCloneDetector:
             self._node.suspend(NodeCondition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
-        # Ask the leader to list this node with these addresses (Raft and HTTP). Call this before
-        # the node starts.
+        """Ask the leader to list these Raft and HTTP addresses. Call it before the node starts."""
         self._addresses = addresses
         self._node.announce(addresses)
 
@@ -105,8 +104,10 @@ class NodeCloneDetector:
 
     @property
     def may_be_member(self) -> bool:
-        # Whether the last committed configuration, or a later one, lists this node with its current
-        # instance id, or with no instance id.
+        """Whether the last committed configuration, or a later one, lists this node.
+
+        It must be listed with its current instance id, or with no instance id.
+        """
         raft = self._node.raft
         return any(
             configuration.names_instance(raft.node_id, raft.instance_id)
@@ -193,8 +194,10 @@ class NodeCloneDetector:
             _log.warn("{problem}", problem=problem)
 
     def exclude(self, reason: str, is_duplicate: bool = False) -> None:
-        # Keep this data folder out of the cluster, and record that on disk. If the folder was
-        # excluded as a copy, a later call can still mark it as a duplicate.
+        """Keep this data folder out of the cluster, and record that on disk.
+
+        If the folder was excluded as a copy, a later call can still mark it as a duplicate.
+        """
         node = self._node
         is_already_excluded = self.is_duplicate if is_duplicate else bool(node.unusable_folder_reason)
         if is_already_excluded or not node.is_running:

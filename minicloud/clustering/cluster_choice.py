@@ -229,8 +229,10 @@ def _can_merge(own: OwnState, other: MemberReport) -> bool:
 
 
 def decide_member(own: OwnState, reports: Sequence[MemberReport]) -> Decision:
-    # Decide whether this node's cluster gives way to a foreign cluster. The result TAKE_PART
-    # changes nothing. In particular, it does not end a suspension.
+    """Decide whether this node's cluster gives way to a foreign cluster.
+
+    The result TAKE_PART changes nothing. In particular, it does not end a suspension.
+    """
     others = _of_other_clusters(own, reports)
     for each in others:
         if is_recovered_from(each.cluster_id, own.cluster_id):
