@@ -31,8 +31,10 @@ class LockRegistry:
         return self._holders.pop(holder, False)
 
     def report_refusal(self, servers: Collection[str], claim: str, reason: str) -> None:
-        # Tell all holders that the cluster with these ``servers`` has refused a write. ``claim`` is
-        # what the write relied on: a fence such as ``deploy:35``, or the id of a lease.
+        """Tell all holders that the cluster with these ``servers`` has refused a write.
+
+        ``claim`` is what the write relied on: a fence such as ``deploy:35``, or the id of a lease.
+        """
         for reference in self._holders.keyrefs():
             if (holder := reference()) is not None:
                 holder.notice_refusal(servers, claim, reason)

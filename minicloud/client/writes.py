@@ -29,9 +29,11 @@ class KeyIsOwnLock(ClientError, ValueError):
 async def spare_own_locks(
     session: Session, keys: Iterable[str], fence: Fence | None, *, may_renew: bool = False
 ) -> None:
-    # Raise KeyIsOwnLock if a write stores a key that is a lock which the writer holds.
-    # ``may_renew`` means that the write is a PUT with a ttl, which renews a lock that was taken
-    # over HTTP.
+    """Raise KeyIsOwnLock if a write stores a key that is a lock which the writer holds.
+
+    ``may_renew`` means that the write is a PUT with a ttl, which renews a lock that was taken over
+    HTTP.
+    """
     text = None if fence is None or (may_renew and isinstance(fence, str)) else fence_text(fence)
     if text or session.fences.may_hold_locks:  # The keys of an import are parsed only on demand.
         for key in keys:

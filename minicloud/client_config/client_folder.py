@@ -45,8 +45,10 @@ class CredentialFile:
 
 
 def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) -> ClientFolder:
-    # Raises ValueError if a file is invalid. The message names the file but never shows the token.
-    # If ``needs_valid_token`` is False, an invalid token file is treated as if it were missing.
+    """Raises ValueError if a file is invalid. The message names it, but never shows the token.
+
+    If ``needs_valid_token`` is False, an invalid token file is treated as if it were missing.
+    """
     path = Path(os.path.expanduser(folder)).absolute()
     token_file = path / TOKEN_FILE
     ca_file = path / CA_FILE

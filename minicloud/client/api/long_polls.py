@@ -31,9 +31,11 @@ async def wait_for_change(
     wait_s: float,
     after: int | None,
 ) -> NodeResponse:
-    # Send ``read`` until its key changes after the revision ``after``. If it does not change within
-    # ``wait_s``, the response is a 304. ``send`` is called with the request, and with the number of
-    # seconds to add to the usual timeout.
+    """Send ``read`` until its key changes after the revision ``after``.
+
+    If it does not change within ``wait_s``, the response is a 304. ``send`` is called with the
+    request, and with the number of seconds to add to the usual timeout.
+    """
     until = now() + wait_s
     left_s = wait_s
     poll_s = min(FIRST_POLL_S, left_s)

@@ -42,9 +42,11 @@ class NamesItsMethods:
 
 
 def names_its_keywords(method: _Method) -> _Method:
-    # Let the error for an unknown keyword name the right ones. Do not decorate a coroutine method:
-    # a plain wrapper would hide from mocks that the method is one, and an asynchronous wrapper
-    # would delay the error until the call is awaited.
+    """Let the error for an unknown keyword name the right ones.
+
+    Do not decorate a coroutine method: a plain wrapper would hide from mocks that the method is
+    one, and an asynchronous wrapper would delay the error until the call is awaited.
+    """
     signature = inspect.signature(method)
     names = [f"*{name}" if each.kind is each.VAR_POSITIONAL else name for name, each in signature.parameters.items()]
     known = frozenset(names)

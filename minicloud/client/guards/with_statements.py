@@ -62,9 +62,11 @@ def tracked_exit(method: _Method) -> _Method:
 
 
 def track_statement(manager: object) -> Callable[[], bool]:
-    # Return a function that tells whether the ``with`` that is entering ``manager`` has ended. Call
-    # this first in ``__enter__``. If the program has called ``__enter__`` itself, or through an
-    # ``ExitStack``, there is no such statement, and the function always returns False.
+    """Return a function that tells whether the ``with`` that is entering ``manager`` has ended.
+
+    Call this first in ``__enter__``. If the program has called ``__enter__`` itself, or through an
+    ``ExitStack``, there is no such statement, and the function always returns False.
+    """
     reference = _last_lookup.bound_exit
     _last_lookup.bound_exit = None
     if reference is not None and (bound_exit := reference()) and bound_exit.args[0] is manager:

@@ -35,8 +35,8 @@ def may_be_forgotten(request: ClientRequest, refusal: ProblemDetails) -> bool:
 
 
 def can_make_final(request: ClientRequest) -> bool:
-    # Return whether the empty transaction proves that the request writes nothing. It blocks only
-    # one step of a request.
+    """Return whether the empty transaction proves that the request writes nothing."""
+    # It blocks only one step of a request.
     return not (request.overwrites or request.has_steps)
 
 

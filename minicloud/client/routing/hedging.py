@@ -34,13 +34,19 @@ class HedgedRequest:
     _arrived: Signal = field(factory=Signal)
 
     async def race(self, first: str, others: Sequence[str], head_start_s: float) -> tuple[str, Outcome]:
-        # Send the read to ``first``, and after ``head_start_s`` to ``others``, too. Return
-        # ``first`` and its outcome, or another server and its response if that arrives earlier.
+        """Send the read to ``first``, and after ``head_start_s`` to ``others``, too.
+
+        Return ``first`` and its outcome, or another server and its response if that arrives
+        earlier.
+        """
         return await self._run(first, others, [head_start_s])
 
     async def repeat(self, server: str, waits_s: Iterable[float], may_repeat: Callable[[], bool]) -> Outcome:
-        # Send the request again after each wait if ``may_repeat()`` is true. Return the outcome of
-        # the first attempt, or the response to a later one if that arrives earlier.
+        """Send the request again after each wait if ``may_repeat()`` is true.
+
+        Return the outcome of the first attempt, or the response to a later one if that arrives
+        earlier.
+        """
         _, outcome = await self._run(server, [server], waits_s, may_repeat)
         return outcome
 

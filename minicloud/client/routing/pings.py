@@ -41,7 +41,7 @@ class Pings:
     _patient: PatientRetries
 
     async def send(self, server: str, call: Call, until: float = inf) -> Outcome:
-        # Send the call's request with the pings that it needs. ``until`` is an earlier deadline.
+        """Send the request with the pings that it needs. ``until`` is an earlier deadline."""
         request = call.request
         if not needs_ping(call):
             if self._patient.applies_to(server, request, call):

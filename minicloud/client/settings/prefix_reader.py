@@ -83,7 +83,7 @@ class PermanentKeys:
     temporary_keys: set[str] = field(factory=set)
 
     def take(self, news: Item | WatchEvent) -> bool:
-        # Apply a listed key or a watch event to ``values``, and return whether that changed them.
+        """Apply a listed key or a watch event to ``values``, and return whether they changed."""
         is_temporary = any(news.document.get(name) for name in ("expires_in", "lease", "lock"))
         if news.value is not None and is_temporary:
             self.temporary_keys.add(news.key)
@@ -189,10 +189,12 @@ class PrefixReader:
         raise _ReplayCutOff(FailedAttempt(server, watch.trouble.removeprefix(f"{server}: ")))
 
     async def wait_for_change(self, state: PrefixState, *, quiet_s: float, longest_s: float) -> int:
-        # Wait until a key changes or a watch fails, and then until no key has changed for
-        # ``quiet_s``. If keys keep changing, stop after about ``longest_s``. Return the revision of
-        # the last change, or 0 if a watch has failed before any change arrived; the next ``read``
-        # then reports the cause.
+        """Wait until a key changes or a watch fails, and then for ``quiet_s`` without a change.
+
+        If keys keep changing, stop after about ``longest_s``. Return the revision of the last
+        change, or 0 if a watch has failed before any change arrived; the next ``read`` then reports
+        the cause.
+        """
         burst = _Burst()
         watches = {prefix: self._watch(prefix, after=state.revision) for prefix in state.values}
         cancels = [self._transport.start(_follow(watches[prefix], state.values[prefix], burst)) for prefix in watches]

@@ -56,9 +56,9 @@ class WatchConnection:
         return "the connection has ended"
 
     def end_listing(self, now: float) -> None:
-        # Advance ``current_at`` after the event ``synced``. A listing is a linearizable read, so it
-        # contains every write that was acknowledged before the request was sent. A resumed stream
-        # has no such guarantee until its first heartbeat.
+        """Advance ``current_at`` after the event ``synced``."""
+        # A listing is a linearizable read, so it contains every write that was acknowledged before
+        # the request was sent. A resumed stream has no such guarantee until its first heartbeat.
         self.follows_since = now
         self.current_at = self.sent_at
 

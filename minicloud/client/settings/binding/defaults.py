@@ -66,7 +66,7 @@ def fields_of_default(model: DeclaredType, default: Any) -> Mapping[str, Any]:
 
 
 def fields_converted_again(model: DeclaredType, default: Any) -> set[str]:
-    # Return the fields of a default model that would change if we passed them to its class again.
+    """Return the fields of a default model that would change if passed to its class again."""
     # For example, a validator that quotes a password would turn ``p%40ss`` into ``p%2540ss``.
     values = fields_of_default(model, default)
     if not values or isinstance(default, dict):
@@ -79,8 +79,8 @@ def fields_converted_again(model: DeclaredType, default: Any) -> set[str]:
 
 
 def fields_left_to_class(model: DeclaredType, default: Any) -> set[str]:
-    # Return the fields of a default model that get the same values if we do not pass them. If the
-    # class computes such a field, like a URL from the host, the field then follows the keys.
+    """Return the fields of a default model that get the same values if we do not pass them."""
+    # If the class computes such a field, like a URL from the host, the field then follows the keys.
     values = fields_of_default(model, default)
     # pydantic needs the tag to choose the class.
     candidates = [each for each, declared_type in model.fields if each.name in values and not declared_type.is_tag]
@@ -130,7 +130,7 @@ def _is_class_default(each: ModelField, value: Any) -> bool:
 
 
 def fields_set_by_own_code(model: DeclaredType, arguments: Mapping[str, Any], names: Collection[str]) -> set[str]:
-    # Return the random fields of a pydantic model that get a fixed value if we do not pass them.
+    """Return a pydantic model's random fields that get a fixed value if we do not pass them."""
     # The model's own ``__init__`` or a "before" validator may fill in a signing key from a vault.
     if not names or not is_pydantic(model.kind) or not _may_add_arguments(model):
         return set()
@@ -183,8 +183,8 @@ def arguments_for(model: DeclaredType, instance: Any) -> dict[str, Any] | None:
 
 
 def sources_of(declared_type: DeclaredType) -> list[Any]:
-    # Return what a BaseSettings finds by itself, with one dict for each of its sources. Its
-    # arguments usually override these sources. So we pass no default for a field that they set.
+    """Return what a BaseSettings finds by itself, with one dict for each of its sources."""
+    # Its arguments usually override these sources. So we pass no default for a field that they set.
     try:
         _arguments, sources = _chosen_sources(declared_type.kind)
         return [source() for source in sources]

@@ -36,9 +36,11 @@ class Generated:
         return self._is_random[identity]
 
     def default_at(self, path: tuple[object, ...], each: ModelField, declared_type: DeclaredType) -> Any:
-        # Return the default that the field at a path keeps, or None if it is left to its class. If
-        # a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
-        # Each call returns another copy of it, because validators may change it.
+        """Return the default that the field at a path keeps, or None if it is left to its class.
+
+        If a factory such as ``lambda: Auth(key=token_hex())`` makes a model, that model is kept.
+        Each call returns another copy of it, because validators may change it.
+        """
         if each.default_factory is None or each.default_factory is declared_type.kind:
             return None
         if path not in self._results:

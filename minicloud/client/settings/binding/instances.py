@@ -57,9 +57,11 @@ def _set_part(value: Any, name: Any, part: Any) -> None:
 
 
 def detached(value: Any, sibling: Any = ABSENT) -> Any:
-    # Copy the models and collections in a value, which a validator may then change. Other objects
-    # stay shared, because ``deepcopy`` fails for a lock or a client. ``sibling`` is another result
-    # of the same factory. What both results share, such as a global, stays shared.
+    """Copy the models and collections in a value, which a validator may then change.
+
+    Other objects stay shared, because ``deepcopy`` fails for a lock or a client. ``sibling`` is
+    another result of the same factory. What both results share, such as a global, stays shared.
+    """
     return _copy(value, sibling, {})
 
 

@@ -89,9 +89,11 @@ def is_taken(declared_type: DeclaredType, entry: Entry) -> bool:
 
 
 def match_fields(model: DeclaredType, entry: Entry) -> list[FieldMatch]:
-    # Return the field that takes the entry, or all that share this name as an alias. If several
-    # fit, a BaseSettings' own variable wins, then the longest name, then an alias, and then the
-    # exact spelling.
+    """Return the field that takes the entry, or all that share this name as an alias.
+
+    If several fit, a BaseSettings' own variable wins, then the longest name, then an alias, and
+    then the exact spelling.
+    """
     by_field: dict[str, FieldMatch] = {}
     for found in match_names(model, entry):
         if found.field.name not in by_field and is_taken(found.declared_type, found.entry):
@@ -147,7 +149,7 @@ def _is_declared(model: DeclaredType, each: ModelField, name: str) -> bool:
 
 
 def with_alias_noted(model: DeclaredType, entry: Entry, found: FieldMatch) -> Entry:
-    # Return the entry of a match in a BaseSettings, and note whether it has used a needed alias.
+    """Return the entry of a match in a BaseSettings, and note whether it used a needed alias."""
     # pydantic-settings ignores ``PORT`` for ``port: int = Field(alias="POSTGRES_PORT")``. We do
     # not.
     each = found.field
@@ -191,8 +193,8 @@ def _after(name: str, entry: Entry) -> Entry | None:
 
 
 def match_item(mapping: DeclaredType, entry: Entry) -> tuple[str, Entry]:
-    # Return the name of the dict's item that the entry sets, and the entry without that name. These
-    # names are data, so we split as little as we can. In a ``dict[str, int]``, the key
+    """Return the name of the dict's item that the entry sets, and the entry without that name."""
+    # These names are data, so we split as little as we can. In a ``dict[str, int]``, the key
     # ``limits/text/html`` sets the item ``text/html``.
     if entry.route:
         return entry.route[0], entry.routed_to(entry.route[1:])

@@ -77,8 +77,10 @@ def variables_of(model: DeclaredType) -> Sequence[Variable]:
 
 
 def variables_for(model: DeclaredType, entries: Sequence[Entry]) -> list[tuple[Variable, Entry]]:
-    # Pair each variable with the entries that have its name, or may nest under it. The pairs are in
-    # the order of ``variables_of``, and then in that of the entries.
+    """Pair each variable with the entries that have its name, or may nest under it.
+
+    The pairs are in the order of ``variables_of``, and then in that of the entries.
+    """
     positions_by_name, delimiters = _index_of(model)
     pairs = [
         (position, entry)
