@@ -4,8 +4,10 @@ from __future__ import annotations
 
 
 def prefers_type(accept: str, wanted: str, usual: str) -> bool:
-    # Return whether the header names the media type ``wanted``, ranked no lower than ``usual``. A
-    # wildcard such as ``*/*`` names neither type.
+    """Return whether the header names ``wanted``, ranked no lower than ``usual``.
+
+    A wildcard such as ``*/*`` names neither media type.
+    """
     ranks = {wanted: 0.0, usual: 0.0}
     for item in accept.split(","):
         media_type, *parameters = (part.strip().lower() for part in item.split(";"))

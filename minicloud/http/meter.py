@@ -41,7 +41,7 @@ class Meter:
         self._served: dict[Hashable, Usage] | None = None
 
     def timed(self, work: Callable[[], object]) -> None:
-        # Run a piece of work, and report it. Inside of another piece, it becomes a part of that.
+        """Run a piece of work, and report it. Inside another piece, it becomes a part of that."""
         if self._served is not None:
             work()
             return

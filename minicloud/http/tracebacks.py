@@ -12,8 +12,10 @@ from twisted.python.failure import Failure
 
 
 def drop_traceback(failure: Failure) -> None:
-    # Call this after an expected error has been handled. The log needs the traceback of an
-    # unexpected error.
+    """Call this after an expected error has been handled.
+
+    The log needs the traceback of an unexpected error.
+    """
     failure.tb = None
     error = failure.value
     while error is not None:

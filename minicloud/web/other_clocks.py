@@ -31,8 +31,8 @@ MAX_DATE_LAG_S = 1.0 + CHECK_INTERVAL_S
 
 
 async def leader_time_ms(site: Site, timeout_s: float) -> int:
-    # Return the leader's Unix time, or this node's if ``Date`` agrees with it, because that is more
-    # precise. Raises Problem and NotLeader.
+    """Return the leader's Unix time. Raises Problem and NotLeader."""
+    # If ``Date`` agrees with this node's time, we use the latter, because it is more precise.
     node = site.node
     leader = node.leader
     if leader is None:
@@ -50,8 +50,10 @@ async def leader_time_ms(site: Site, timeout_s: float) -> int:
 
 
 async def own_clock_error_s(site: Site, *, prefers_late: bool) -> float:
-    # Return how far this node's clock is ahead of the members' median, or 0 if it is close. Members
-    # that do not respond are left out. Of two middle clocks, ``prefers_late`` picks one.
+    """Return how far this node's clock is ahead of the members' median, or 0 if it is close.
+
+    Members that do not respond are left out. Of two middle clocks, ``prefers_late`` picks one.
+    """
     node = site.node
     offsets_s = [0.0]
 

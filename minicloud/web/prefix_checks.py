@@ -30,8 +30,10 @@ def empty_prefix_refusal() -> Problem:
 
 
 def check_neighbours(store: Store, prefix: str, *, with_deleted: bool) -> None:
-    # Raise Problem (400) if the prefix matches a key outside its folder. If ``with_deleted`` is
-    # set, a deleted key that still has a history counts, too.
+    """Raise Problem (400) if the prefix matches a key outside its folder.
+
+    With ``with_deleted``, a deleted key that still has a history counts, too.
+    """
     if is_open_ended(prefix) and (problem := neighbour_problem(prefix, _probe(store, prefix, with_deleted), _OPTION)):
         raise Code.BAD_PARAMETER(problem)
 

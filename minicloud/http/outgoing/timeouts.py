@@ -14,8 +14,10 @@ class RequestGroup:
         self.members: dict[RequestTimeouts, None] = {}
 
     def time_out_within(self, seconds: float, reason: str) -> None:
-        # Let the current requests fail with ``reason``, unless they end within ``seconds``.
-        # Requests that join the group later are not affected.
+        """Let the current requests fail with ``reason``, unless they end within ``seconds``.
+
+        Requests that join the group later are not affected.
+        """
         for member in self.members:
             member.shorten(seconds, reason)
 

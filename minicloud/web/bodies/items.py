@@ -62,8 +62,9 @@ def item(node: Node, key: str, record: Record) -> KeyDocument:
 
 
 def items_of(node: Node, records: Iterable[tuple[str, Record]]) -> list[KeyDocument]:
-    # Like ``item`` for each key. Most keys are permanent and have an ASCII value. A fast path
-    # handles such keys in a third of the time.
+    """Like ``item`` for each key."""
+    # Most keys are permanent and have an ASCII value. A fast path handles such keys in a third of
+    # the time.
     return [
         KeyDocument(
             key=key,

@@ -88,8 +88,10 @@ class RememberedSteps:
         return fingerprint.digest()
 
     def wrap(self, command: RetryableCommand, number: int) -> RetryableCommand | IdempotentRequest:
-        # Return the command to propose as step ``number``, counted from 1. If another attempt has
-        # used that number for a different command, the outcome is KeyReused.
+        """Return the command to propose as step ``number``, counted from 1.
+
+        If another attempt has used that number for a different command, the outcome is KeyReused.
+        """
         if self._key is None:
             return command
         of_command = _new_fingerprint()

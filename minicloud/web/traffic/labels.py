@@ -77,7 +77,7 @@ def _parameters(query: bytes) -> dict[str, str]:
 
 
 def label(node: Node, pattern: str, key: str, *, has_several_keys: bool) -> str:
-    # Put a key into its pattern. An ellipsis marks a key that is cut, or that stands for several.
+    """Put a key into its pattern. An ellipsis marks a key that is cut, or stands for several."""
     ends = [MAX_SHOWN_KEY_CHARACTERS]
     if secret := _SECRET_IN_KEY.search(key):
         ends.append(secret.start())

@@ -85,8 +85,10 @@ def on_leader(
 
 
 async def catch_up_as_leader(site: Site, timeout_s: float) -> None:
-    # Wait until the store has all committed writes. This is for a write that must read first.
-    # Raises NotLeader if another node is the leader.
+    """Wait until the store has all committed writes.
+
+    This is for a write that must read first. Raises NotLeader if another node is the leader.
+    """
     if site.node.follows_another_node:
         raise NotLeader(site.node.leader)
     # If this process was just paused, the request may be old: its client may have given up long
