@@ -38,7 +38,7 @@ class HttpRequests(Collector):
     _durations: dict[tuple[str, str], _Durations] = field(factory=dict)
 
     def finished(self, method: str, route: str, status: int, seconds: list[float]) -> None:
-        # Count requests with the same method, route and status. ``seconds`` has the time of each.
+        """Count requests with the same labels. ``seconds`` has the time of each."""
         self._counts[method, route, str(status)] += len(seconds)
         durations = self._durations.get((method, route))
         if durations is None:

@@ -39,9 +39,12 @@ class _Soon:
 
 
 def shorten_turns(reactor: Any) -> None:
-    # Replace the polling of an epoll reactor, and give it ``callSoon``. Other reactors stay as they
-    # are. Like ``callLater(0, function)``, ``callSoon(function)`` runs the function after the
-    # events of the current poll, or of the next poll if it is called outside of one.
+    """Replace the polling of an epoll reactor, and give it ``callSoon``.
+
+    Other reactors stay as they are. Like ``callLater(0, function)``, ``callSoon(function)`` runs
+    the function after the events of the current poll, or of the next poll if it is called outside
+    of one.
+    """
     if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, name) for name in _PRIVATE_NAMES):
         return
     poll = reactor._poller.poll

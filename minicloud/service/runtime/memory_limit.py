@@ -29,8 +29,7 @@ UNUSED_ADDRESS_BYTES = 128 * 1024 * 1024
 
 
 def memory_limit(root: Path = Path("/")) -> int:
-    # Return the smallest of the limits of the cgroup, the process and the machine, in bytes, or 0
-    # if none is known. ``root`` is the folder that contains ``proc`` and ``sys``.
+    """Return the least limit of the cgroup, the process and the machine in bytes; 0 if unknown."""
     return min((limit for limit in (*_cgroup_limits(root), *_system_limits()) if 0 < limit < _UNLIMITED), default=0)
 
 

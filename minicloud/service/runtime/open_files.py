@@ -40,7 +40,7 @@ class Allowance:
 
 
 def allowance() -> Allowance:
-    # Raise the limit of open files as far as allowed, and return the connections that it leaves.
+    """Raise the limit of open files as far as allowed, and return the connections it leaves."""
     available = max(8, _raised_limit() - OTHER_FILES)
     clients = int(available * HTTP_SHARE)
     return Allowance(clients, min(available - clients, MAX_FORWARDS))

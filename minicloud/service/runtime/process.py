@@ -42,9 +42,12 @@ _log = Logger(namespace="minicloud.service.process")  # Users' log filters know 
 
 
 def start_in_background(parent: Any, reactor: Any) -> None:
-    # Fork, and continue in the child process. Set the option ``nodaemon`` in ``parent``, so that
-    # twistd does not fork again. The original process waits until the child's reactor runs, and
-    # then exits with status 0. If the child exits earlier, it exits with the child's status.
+    """Fork, and continue in the child process.
+
+    Set the option ``nodaemon`` in ``parent``, so that twistd does not fork again. The original
+    process waits until the child's reactor runs, and then exits with status 0. If the child exits
+    earlier, it exits with the child's status.
+    """
     if sys.platform == "win32":  # pragma: no cover (twistd stays in the foreground there)
         return
     needs_hooks = IReactorDaemonize.providedBy(reactor)  # kqueue does not survive a fork
@@ -79,8 +82,11 @@ def _detach(writing: int) -> None:
 
 
 def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[], object]) -> None:
-    # Let SIGHUP and SIGUSR1 reopen the log file, if any. Without a handler, they would end the
-    # process. ``on_hangup`` is called afterwards, so that its lines reach the new file.
+    """Let SIGHUP and SIGUSR1 reopen the log file, if any.
+
+    Without a handler, they would end the process. ``on_hangup`` is called afterwards, so that its
+    lines reach the new file.
+    """
 
     def reopen() -> None:
         if file is None:
@@ -117,8 +123,7 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        # Call this in the main thread after the reactor has started, or the reactor would overwrite
-        # the handlers.
+        """Call this in the main thread once the reactor runs, or it would replace the handlers."""
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 

@@ -112,8 +112,10 @@ class Chain:
     def flaws(
         self, now: float, name: str, has_name: Callable[[x509.Certificate], bool], usages: Usages
     ) -> dict[Flaw, str]:
-        # Return why a client or peer would reject the certificate at the Unix time ``now``. Each
-        # text completes a sentence that begins with "the certificate".
+        """Return why a client or peer would reject the certificate at the Unix time ``now``.
+
+        Each text completes a sentence that begins with "the certificate".
+        """
         moment = datetime.fromtimestamp(now, UTC)
         own = self.certificates[0]
         found: dict[Flaw, str] = {}

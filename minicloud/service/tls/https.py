@@ -49,8 +49,10 @@ def server_tls(tls: TlsSettings) -> HttpsConnections | None:
 
 
 def authority_pem(tls: TlsSettings) -> bytes:
-    # Return the CA certificates for HTTPS requests to other members; empty to use the system's.
-    # Raises StartError if the file is invalid.
+    """Return the CA certificates for HTTPS requests to other members; empty to use the system's.
+
+    Raises StartError if the file is invalid.
+    """
     if tls.ca is None:
         return b""
     try:
