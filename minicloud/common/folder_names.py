@@ -16,7 +16,7 @@ class NamePair(NamedTuple):
         return self.first.endswith("/")
 
     def counterpart(self, key: str) -> str:
-        # Return a key's name on the other side. For ``a/`` and ``b/``, ``b/port`` gives ``a/port``.
+        """Return a key's name on the other side: with ``a/`` and ``b/``, ``b/x`` gives ``a/x``."""
         if key == self.first or (self.are_folders and key.startswith(self.first)):
             return self.second + key.removeprefix(self.first)
         return self.first + key.removeprefix(self.second)

@@ -10,8 +10,11 @@ _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 def key_problem(key: bytes) -> str | None:
-    # Return what is wrong with a percent-decoded key, or None. A key is 1 to MAX_KEY_BYTES bytes of
-    # UTF-8 without control characters (U+0000 to U+001F, U+007F to U+009F).
+    """Return what is wrong with a percent-decoded key, or None.
+
+    A key is 1 to MAX_KEY_BYTES bytes of UTF-8 without control characters (U+0000 to U+001F, U+007F
+    to U+009F).
+    """
     if not 1 <= len(key) <= MAX_KEY_BYTES:
         return f"a key has 1 to {MAX_KEY_BYTES} bytes, this one has {len(key)}"
     try:
@@ -22,8 +25,7 @@ def key_problem(key: bytes) -> str | None:
 
 
 def prefix_problem(name: str, text: str) -> str | None:
-    # Like ``key_problem``, for a prefix or a listing's start position, which may be empty. ``name``
-    # is the label to use in the message.
+    """Like ``key_problem``, for a prefix or a listing's start position, which may be empty."""
     length = len(text.encode("utf-8"))
     if length > MAX_KEY_BYTES:
         return f"{name} has at most {MAX_KEY_BYTES} bytes, this one has {length}"

@@ -21,13 +21,15 @@ def is_open_ended(prefix: str) -> bool:
 
 
 def folder_of(key: str) -> str:
-    # Treat a key as a folder: ``app`` gives ``app/``, but ``app/`` and ``db.`` stay as they are.
+    """Treat a key as a folder: ``app`` gives ``app/``, but ``app/`` and ``db.`` do not change."""
     return key + "/" if is_open_ended(key) else key
 
 
 def neighbour_problem(prefix: str, keys: Iterable[str], option: str) -> str | None:
-    # Return why an action must not use ``prefix``, or None if none of ``keys`` is its neighbour.
-    # ``option`` is how the user spells ``raw_prefix``.
+    """Return why an action must not use ``prefix``, or None if none of ``keys`` is its neighbour.
+
+    ``option`` is how the user spells ``raw_prefix``.
+    """
     folder = folder_of(prefix)
     for key in keys:
         if key.startswith(prefix) and key != prefix and not key.startswith(folder):
@@ -36,8 +38,10 @@ def neighbour_problem(prefix: str, keys: Iterable[str], option: str) -> str | No
 
 
 def open_end_problem(prefix: str, option: str) -> str | None:
-    # Return why ``prefix`` must not be used for keys that do not exist yet, or None if it may.
-    # ``option`` is how the user spells ``raw_prefix``.
+    """Return why ``prefix`` must not be used for keys that do not exist yet, or None if it may.
+
+    ``option`` is how the user spells ``raw_prefix``.
+    """
     if not is_open_ended(prefix):
         return None
     return f"The prefix {prefix!r} ends in a letter or a digit, so it is no folder. {_advice(prefix, option)}"

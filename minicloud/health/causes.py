@@ -49,8 +49,8 @@ class LeaderChange:
 
 
 def leader_changes(cluster: ClusterHealth) -> list[LeaderChange]:
-    # Return the changes that the voters remember, the newest last. Learners get no requests for
-    # votes, so they cannot tell a hand-over from a failure.
+    """Return the changes that the voters remember, the newest last."""
+    # Learners get no requests for votes, so they cannot tell a hand-over from a failure.
     if len({node.status.cluster_id for node in cluster.voters if node.status.cluster_id}) > 1:
         return []  # the terms of different clusters have nothing to do with each other
     records_by_term: dict[int, dict[str, LeaderChangeDocument]] = {}

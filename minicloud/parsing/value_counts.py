@@ -91,8 +91,10 @@ def _yaml_values(text: str) -> Iterator[yaml.Event]:
 
 
 def yaml_setting_lengths(text: str, document: int, prefix: str) -> Iterator[int]:
-    # Yield the least length of each setting whose key begins with ``prefix``. ``document`` counts
-    # the non-empty documents from 1. The result ends early at a syntax error.
+    """Yield the least length of each setting whose key begins with ``prefix``.
+
+    ``document`` counts the non-empty documents from 1. The result ends early at a syntax error.
+    """
     events = yaml.parse(text, yaml.CSafeLoader)
     nodes = (event for event in events if isinstance(event, yaml.NodeEvent | yaml.CollectionEndEvent))
     with suppress(yaml.YAMLError, ValueError, OverflowError, RecursionError):

@@ -22,7 +22,7 @@ _UNLIKE_A_NAME = re.compile(r"[0-9+]|==|[A-Za-z]{64}")
 
 
 def is_wrapped_base64(previous: str, line: str) -> bool:
-    # Return whether a line is the rest of the base64 in the previous line, or a secret by itself.
+    """Return whether a line continues the previous line's base64, or is a secret by itself."""
     # ``DB_PASSWORD=`` is an empty value, even below a long secret.
     if not _LINE.fullmatch(line := line.strip(" \t")) or _ORDINARY_NAME.fullmatch(line) or _DOTNET_NAME.match(line):
         return False

@@ -68,7 +68,7 @@ class BackgroundWriter:
         _writers.append(self)
 
     def write(self, text: str) -> None:
-        # Queue a line. Wait briefly for it to be written, unless earlier lines are still queued.
+        """Queue a line. Wait briefly for it to be written, unless earlier ones are still queued."""
         with self._changed:
             if len(self._lines) >= MAX_WAITING_LINES:
                 self._dropped += 1

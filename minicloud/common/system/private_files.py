@@ -31,8 +31,10 @@ def replace_private(file: str, data: bytes) -> None:
 
 
 def create_private(path: str) -> int:
-    # Create a file that only this user can read, and return its descriptor. Raises OSError, also if
-    # the file exists.
+    """Create a file that only this user can read, and return its descriptor.
+
+    Raises OSError, also if the file exists.
+    """
     if sys.platform == "win32":
         from minicloud.common.system.windows_files import create_private
 

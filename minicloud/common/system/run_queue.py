@@ -29,7 +29,7 @@ class RunQueue:
         self._waited_before_s = 0.0
 
     def open(self, path: str = SCHEDSTAT) -> None:
-        # Begin to measure, if the system allows it. A daemon must call this after it has forked.
+        """Begin to measure, if the system allows it. A daemon must call this after its fork."""
         with suppress(OSError):
             self._file = FileIO(path)
 
@@ -44,8 +44,9 @@ class RunQueue:
             self._marked_s = self._now()
 
     def without_wait(self, took_s: float) -> float:
-        # Limit the time of the marked operation to the time outside the run queue. The wait is not
-        # subtracted from ``took_s``, whose clock may have stood still during that same wait.
+        """Limit the time of the marked operation to the time outside the run queue."""
+        # The wait is not subtracted from ``took_s``, whose clock may have stood still during that
+        # same wait.
         if self._file is None or took_s <= PRECISION_S:
             return took_s
         elapsed_s = self._now() - self._marked_s

@@ -38,8 +38,7 @@ class _SecurityAttributes(ctypes.Structure):
 
 
 def create_private(path: str) -> int:
-    # Return a descriptor for writing, to a file that only this user may open. Raises OSError, also
-    # if the file exists.
+    """Return a descriptor to write a file for this user only. Raises OSError, also if it exists."""
     # In Windows' SDDL syntax, "P" means that nothing is inherited from the folder, and "A;;FA"
     # grants full access to the user.
     rules = f"D:P(A;;FA;;;{_own_user()})"
@@ -57,8 +56,10 @@ def create_private(path: str) -> int:
 
 
 def copy_rights(path: str, descriptor: int) -> None:
-    # Copy the access list and the owner of ``path`` to a file from ``create_private``. Either is
-    # skipped if the user may not set it, or if the file system does not support it.
+    """Copy the access list and the owner of ``path`` to a file from ``create_private``.
+
+    Either is skipped if the user may not set it, or if the file system does not support it.
+    """
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(descriptor))
     rights = ctypes.create_string_buffer(_MAX_DESCRIPTOR_BYTES)
     for part in (_ACCESS_LIST_INFORMATION, _OWNER_INFORMATION):

@@ -23,8 +23,10 @@ def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
 
 
 def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> str:
-    # Explain the invalid date of a certificate from the other side of a connection, and what to do
-    # about it. Return "" if it is valid now. With ``is_ca``, it is a CA in that side's chain.
+    """Explain the invalid date of the other side's certificate, and what to do about it.
+
+    Return "" if it is valid now. With ``is_ca``, it is a CA in that side's chain.
+    """
     now = datetime.now(UTC)
     flaw = date_flaw(certificate, now)
     if not flaw:

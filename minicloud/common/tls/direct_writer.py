@@ -16,7 +16,7 @@ from zope.interface import implementer
 
 
 def plain_socket(transport: object) -> socket.socket | None:
-    # Return None if the transport has no plain socket, as with TLS, or if the socket is blocking.
+    """Return None if the transport has no plain socket, as with TLS, or if it is blocking."""
     handle = transport.getHandle() if ISystemHandle.providedBy(transport) else None
     return handle if isinstance(handle, socket.socket) and handle.gettimeout() == 0 else None
 
