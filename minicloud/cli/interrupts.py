@@ -34,9 +34,10 @@ def note(number: int, _frame: object = None) -> None:
 
 
 def note_for_own_group() -> None:
-    # Record a Ctrl+C that reached only our child program, because its process group was in the
-    # terminal's foreground. ``die`` then signals our whole process group, so that the calling
-    # script gets the SIGINT, too.
+    """Record a Ctrl+C that reached only our child, whose process group was in the foreground.
+
+    ``die`` then signals our whole process group, so that the calling script gets the SIGINT, too.
+    """
     global _was_interrupted, _must_signal_own_group
     _was_interrupted = _must_signal_own_group = True
 
@@ -52,8 +53,8 @@ def forget() -> None:
 
 
 def die() -> None:
-    # Terminate this process with SIGINT. This function returns instead on Windows, and if we run as
-    # PID 1, which cannot be killed by its own signals.
+    """Terminate this process with SIGINT. This returns instead on Windows, and for PID 1."""
+    # PID 1 cannot be killed by its own signals.
     if sys.platform == "win32":
         return
     from minicloud.common.system.background_writer import wait_for_last_lines

@@ -25,8 +25,8 @@ def agrees(ctl: Invocation, question: str) -> bool:
 
 
 def check_neighbours(ctl: Invocation, prefix: str) -> None:
-    # Raise click.ClickException if a prefix matches a key outside its folder. The node refuses such
-    # a prefix, too, so a preview or a question must not offer it.
+    """Raise click.ClickException if a prefix matches a key outside its folder."""
+    # The node refuses such a prefix, too, so a preview or a question must not offer it.
     if not is_open_ended(prefix):
         return
     # Only two entries are no neighbours: the key that equals the prefix, and the folder.

@@ -32,8 +32,8 @@ _USE_RAW = "To store it as it is, add --raw."
 
 
 def check_arguments(key: str, value: str | None, *, prompt: bool, raw: bool) -> None:
-    # Raise click.UsageError unless ``put`` has exactly one value, and has it as it was typed. If
-    # the shell has dropped quotes, ``command.py`` adds that cause to the error.
+    """Raise click.UsageError unless ``put`` has exactly one value, and has it as it was typed."""
+    # If the shell has dropped quotes, ``command.py`` adds that cause to the error.
     lacks_quotes = bool(value and has_lost_quotes(value))
     if click.get_current_context().args:
         if lacks_quotes:

@@ -57,8 +57,10 @@ class Event:
 
 
 def read_text(next_event: Callable[[], Event | None], pause_s: float) -> str:
-    # Return a line, and all that follows it until a pause. Raises UnicodeError. ``next_event``
-    # returns None if no event has come for a moment.
+    """Return a line, and all that follows it until a pause.
+
+    Raises UnicodeError. ``next_event`` returns None if no event has come for a moment.
+    """
     typed = []
     ends_at_s = inf
     while (event := next_event()) or time.monotonic() < ends_at_s:

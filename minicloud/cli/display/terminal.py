@@ -10,7 +10,6 @@ DEFAULT_WIDTH = 80  # for a terminal that does not report its size
 
 
 def has_colors(stream: TextIO) -> bool:
-    # Return whether the stream is a terminal that shows colours, unless the user turned them off.
     return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 
@@ -26,8 +25,8 @@ def width(stream: TextIO) -> int | None:
 
 
 def keep_urls_whole(text: str, stream: TextIO) -> str:
-    # Begin a new line before each URL that the terminal's edge would cut in two. The terminal wraps
-    # all other text itself, so that a command in it can be copied as one line.
+    """Begin a new line before each URL that the terminal's edge would cut in two."""
+    # The terminal wraps all other text itself, so that a command in it can be copied as one line.
     columns = width(stream)
     if columns is None:
         return text

@@ -62,7 +62,8 @@ class Draft(ABC):
         return {name: self.revisions.get(name, 0) for name in (*changes.values, *changes.deleted)}
 
     def variable_warnings(self, changes: Changes) -> list[str]:
-        # Warn of each new key that is a variable's second name, as ``DB_HOST`` is for ``db/host``.
+        """Warn of each new key that is a variable's second name."""
+        # For example, ``DB_HOST`` is a second name for ``db/host``.
         added = {self.prefix + name for name in changes.values if name not in self.revisions}
         staying = {self.prefix + name for name in self.revisions.keys() - changes.deleted}
         return [

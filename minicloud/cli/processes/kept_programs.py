@@ -52,8 +52,8 @@ class KeptProgram:
         return code
 
     def is_first_running(self) -> bool:
-        # Ask the operating system. ``return_code`` alone is not enough: if cloudctl has been
-        # stalled, the thread in ``wait`` may not have read the keeper's report yet.
+        # ``return_code`` alone is not enough: if cloudctl has been stalled, the thread in ``wait``
+        # may not have read the keeper's report yet.
         try:
             os.kill(self.pid, 0)
         except ProcessLookupError:

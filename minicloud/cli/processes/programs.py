@@ -34,8 +34,8 @@ _INTERPRETER_HINT = "If it is a script, put its interpreter before it."
 
 
 def locate(program: Sequence[str]) -> list[str]:
-    # Replace the program's name with its path, because Windows would not find a script by its bare
-    # name, such as ``deploy`` for ``deploy.cmd``. Raises click.UsageError if it cannot be started.
+    """Replace the program's name with its path. Raises click.UsageError if it cannot start."""
+    # Windows would not find a script by its bare name, such as ``deploy`` for ``deploy.cmd``.
     name, *arguments = program
     path = shutil.which(name)
     if path is None:

@@ -76,7 +76,7 @@ class SharedTerminal:
             self._ask_for_fg_once()
 
     def has_sent_ctrl_c(self) -> bool:
-        # Return whether the job's group received SIGINT. Call this only after the job has ended.
+        """Return whether the job's group received SIGINT. Call this only after the job's end."""
         return self._sentinel.was_interrupted()
 
     def close(self) -> None:

@@ -69,9 +69,11 @@ class FolderChange:
 
 
 def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
-    # Make the change that ``plan`` returns, and return the lines to show. ``request`` identifies
-    # the user's arguments. If an interrupted run had the same arguments, that run is finished, and
-    # ``plan`` is not called. Raises OSError and click.ClickException.
+    """Make the change that ``plan`` returns, and return the lines to show.
+
+    ``request`` identifies the user's arguments. If an interrupted run had the same arguments, that
+    run is finished, and ``plan`` is not called. Raises OSError and click.ClickException.
+    """
     staging = _new_staging_name(folder)
     staging.mkdir(0o700)
     try:

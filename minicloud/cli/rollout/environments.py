@@ -9,8 +9,10 @@ from minicloud.client.settings.records import InstanceRecord, InstanceState
 
 
 def mix_up_warning(records: Iterable[InstanceRecord], own_prefixes: Sequence[str] = ()) -> str:
-    # Return a warning if two running instances have no prefix in common, and "" otherwise.
-    # ``own_prefixes`` are those of the caller, if it is an instance whose record is not included.
+    """Return a warning if two running instances have no prefix in common, and "" otherwise.
+
+    ``own_prefixes`` are those of the caller, if it is an instance whose record is not included.
+    """
     groups = {frozenset(record.prefixes) for record in records if record.state is not InstanceState.STOPPED}
     if own_prefixes:
         groups.add(frozenset(own_prefixes))

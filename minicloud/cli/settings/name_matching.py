@@ -38,8 +38,11 @@ class TargetFolder:
         self._names = names
 
     def resolve_variables(self) -> dict[str, str]:
-        # Map each key that an env file means to its name there, such as ``shop/db/host`` to
-        # ``DB_HOST``. Raises click.ClickException if the file is ambiguous.
+        """Map each key that an env file means to its name there.
+
+        For example, ``shop/db/host`` maps to ``DB_HOST``. Raises click.ClickException if the file
+        is ambiguous.
+        """
         names_by_key: dict[str, str] = {}
         for name in self._names:
             key = self._key_for(name)
@@ -84,8 +87,10 @@ class TargetFolder:
         self.check_new_keys(added, are_variables=are_variables, suggests_merge=are_variables)
 
     def list_warnings(self, added: Collection[str], values: Mapping[str, bytes]) -> list[str]:
-        # Warn of each existing list that has a new key's variable, such as ``HOSTS_0``, among its
-        # items. ``values`` has the values that will be written, by name.
+        """Warn of each existing list that has a new key's variable among its items.
+
+        An example is ``HOSTS_0``. ``values`` has the values that will be written, by name.
+        """
         warnings = {}
         for keeps_names in (False, True):
             new_keys = keys_by_variable(self._prefix, added, keeps_names=keeps_names)

@@ -50,8 +50,8 @@ _LONGEST_PATTERN = max(map(len, _EFFECTS))
 
 
 def effect_of(name: str) -> str:
-    # Return what a reserved variable controls, such as "which code runs", or ``""`` if it is not
-    # reserved. The comparison ignores case, as Windows does.
+    """Return what a reserved variable controls, such as "which code runs"; "" for any other."""
+    # The comparison ignores case, as Windows does.
     name = name.upper()
     beginning = name[:_LONGEST_PATTERN]
     patterns = [name, *(f"{beginning[:length]}*" for length in range(1, len(beginning) + 1))]
