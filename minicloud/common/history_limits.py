@@ -29,7 +29,10 @@ _Rule = TypeVar("_Rule", bound=Rule)
 
 
 def rule_for(rules: Iterable[_Rule], name: str) -> _Rule | None:
-    """Return the rule with the longest matching prefix. With None, no history is kept."""
+    """Return the rule with the longest prefix that matches ``name``, which is a key or a prefix.
+
+    With None, no rule matches, and no history is kept for ``name``.
+    """
     matching = [rule for rule in rules if name.startswith(rule.prefix)]
     return max(matching, key=lambda rule: len(rule.prefix), default=None)
 

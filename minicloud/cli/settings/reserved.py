@@ -50,7 +50,10 @@ _LONGEST_PATTERN = max(map(len, _EFFECTS))
 
 
 def effect_of(name: str) -> str:
-    """Return what a reserved variable controls, such as "which code runs"; "" for any other."""
+    """Return what a reserved variable controls, such as "which code runs".
+
+    The result is empty if the variable is not reserved.
+    """
     # The comparison ignores case, as Windows does.
     name = name.upper()
     beginning = name[:_LONGEST_PATTERN]

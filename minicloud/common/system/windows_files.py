@@ -38,7 +38,10 @@ class _SecurityAttributes(ctypes.Structure):
 
 
 def create_private(path: str) -> int:
-    """Return a descriptor to write a file for this user only. Raises OSError, also if it exists."""
+    """Return a descriptor for writing, to a file that only this user may open.
+
+    Raises OSError, also if the file exists.
+    """
     # In Windows' SDDL syntax, "P" means that nothing is inherited from the folder, and "A;;FA"
     # grants full access to the user.
     rules = f"D:P(A;;FA;;;{_own_user()})"

@@ -70,7 +70,10 @@ def first_repeat(versions: tuple[Version, ...]) -> int:
 def drop_repeats(
     versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...], count: int
 ) -> tuple[tuple[Version, ...], tuple[DroppedRepeats, ...]]:
-    """Drop up to ``count`` repeats, the oldest first, but never the current version."""
+    """Drop up to ``count`` repeats, the oldest first, but never the current version.
+
+    Return the new ``versions`` and the new ``dropped``.
+    """
     kept = [versions[0]]
     by_original = {each.after: each for each in dropped}
     position = 1

@@ -81,7 +81,10 @@ class Moves:
             driver.links.peer_moved(member, request.raft_addr)
 
     def check_move(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
-        """Raise ChangeRejected for a clone, or for an address that is taken or not yet reached."""
+        """Raise ChangeRejected if the request comes from a clone, or if its address is taken.
+
+        Also raise it if the leader has not reached the member at that address yet.
+        """
         if self._is_from_clone(present, request):
             self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(

@@ -29,7 +29,10 @@ UNUSED_ADDRESS_BYTES = 128 * 1024 * 1024
 
 
 def memory_limit(root: Path = Path("/")) -> int:
-    """Return the least limit of the cgroup, the process and the machine in bytes; 0 if unknown."""
+    """Return the smallest of the limits of the cgroup, the process and the machine.
+
+    The result is in bytes, and is 0 if no limit is known.
+    """
     return min((limit for limit in (*_cgroup_limits(root), *_system_limits()) if 0 < limit < _UNLIMITED), default=0)
 
 

@@ -123,7 +123,10 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Call this in the main thread once the reactor runs, or it would replace the handlers."""
+        """Call this in the main thread after the reactor has started.
+
+        Otherwise, the reactor would overwrite the handlers.
+        """
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 

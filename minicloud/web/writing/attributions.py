@@ -48,7 +48,10 @@ AUTHOR = OptionKind(
 
 
 def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
-    """Mark the request as submitted, so call this just before proposing. Raises Problem (400)."""
+    """Call this just before proposing the command: it marks the request as submitted.
+
+    Raises Problem (400).
+    """
     request.is_submitted = True
     attribution = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
     if request.token is not None:
