@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from minicloud.node.disk_trouble import DiskTrouble
 from minicloud.node.driver import Driver
-from minicloud.raft.entries import EntryKind, HardState
+from minicloud.raft.entries import EntryKind
 from minicloud.storage import folder, small_files
-from minicloud.storage.errors import Damaged, DiskUnavailable
+from minicloud.storage.errors import DiskUnavailable
 from minicloud.storage.fs import atomic_files
 from minicloud.storage.storage import Storage
 from minicloud.storage.wal import log, log_reader, segment
@@ -117,19 +117,6 @@ def damage_counts_as_a_torn_tail(patcher: Patcher) -> None:
         return content
 
     patcher.set(log_reader, "read_newest_segment", read_newest_segment)
-
-
-@bug("A damaged file with term and vote is ignored.")
-def damaged_vote_ignored(patcher: Patcher) -> None:
-    original = folder.read_hard_state
-
-    def read_hard_state(files):
-        try:
-            return original(files)
-        except Damaged:
-            return HardState()
-
-    patcher.set(folder, "read_hard_state", read_hard_state)
 
 
 @bug("Segments are removed before a snapshot covers them.")

@@ -44,6 +44,20 @@ def incomplete_folder_counts_as_new(patcher: Patcher) -> None:
     outdated_vote_is_accepted.plant(patcher)
 
 
+@bug("A damaged file with term and vote is ignored.", needs_kind="changed_file")
+def damaged_vote_ignored(patcher: Patcher) -> None:
+    original = folder.read_hard_state
+
+    def read_hard_state(files):
+        try:
+            return original(files)
+        except Damaged:
+            return HardState()
+
+    patcher.set(folder, "read_hard_state", read_hard_state)
+    outdated_vote_is_accepted.plant(patcher)  # Those checks would refuse the folder, too.
+
+
 @bug("The term and the vote are not compared with the other files.", needs_kind="outdated_file")
 def outdated_vote_is_accepted(patcher: Patcher) -> None:
     patcher.set(extent, "_check_cluster", lambda *found: None)
