@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 
 import pytest
 
@@ -76,7 +77,8 @@ def test_a_long_table_has_one_heading_and_constant_columns(network: Network, clo
 
 def test_a_table_shows_the_beginning_of_a_long_value(network: Network, cloudctl: Cloudctl) -> None:
     network.serve(SERVER, page(item("k", b"x" * 61)))
-    assert cloudctl("list", "-o", "table", "--values").out.endswith(b"  " + b"x" * 57 + b"...\n")
+    table = cloudctl("list", "-o", "table", "--values").out
+    assert table.endswith(b"  " + b"x" * 57 + b"..." + os.linesep.encode())
 
 
 def test_a_terminal_shows_the_number_of_keys_and_whether_there_are_more(
