@@ -204,9 +204,11 @@ def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source
     subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
     shutil.copytree(source / "prod/node1", source / "node1")
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
-    steps = NEW_MACHINE + WITH_REPOSITORY + blocks["systemd"] + READY + STORE_PASSWORD
-    for commit in (RELEASES[LAST_RELEASE], "newest"):
-        steps += f"COMMIT={commit}\n" + blocks["systemd-upgrade"] + READY + SHOW_STATE
+    steps = NEW_MACHINE + WITH_REPOSITORY + blocks["systemd"] + READY
+    # A single node switches to the newest format at once, so the last release needs an empty data folder.
+    steps += "systemctl stop minicloud\nsystemctl clean --what state minicloud\n"
+    steps += f"COMMIT={RELEASES[LAST_RELEASE]}\n" + blocks["systemd-upgrade"] + READY + STORE_PASSWORD + SHOW_STATE
+    steps += "COMMIT=newest\n" + blocks["systemd-upgrade"] + READY + SHOW_STATE
     output = run_with_systemd(steps, tmp_path, folders | {"repository": repository})
     states = re.findall(r'State: "version":"(.*)" (.*)', output)
     assert states == [(f"{LAST_RELEASE}.0", "hunter2"), (__version__, "hunter2")]
