@@ -30,6 +30,7 @@ RELEASES = {
     "0.18": "86eb5590",
     "0.19": "e8952060",
     "0.20": "7986eabb",
+    "0.21": "945f390e",
 }
 """The commit of each release."""
 
