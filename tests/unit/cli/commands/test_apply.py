@@ -40,16 +40,18 @@ def test_staging_is_promoted_in_one_revision_that_undo_takes_back(cloudctl, worl
 
 
 @pytest.mark.thorough
-def test_one_prefix_comes_back_from_a_backup_and_its_flags_get_a_warning(cloudctl, world, tmp_path):
+def test_one_prefix_comes_back_from_a_backup_with_its_flags(cloudctl, world, tmp_path):
     file = str(tmp_path / "backup.ndjson")
     world.ask("PUT", "/v1/kv/app/db?flags=7", body=b"good")
     world.put("other/key", b"yesterday")
     cloudctl("backup", file)
     for key in ("app/db", "app/new", "other/key"):
         world.put(key, b"today")
-    done = cloudctl("apply", file, "--only", "app/", "--yes")
-    assert "Warning: apply does not carry over the flags of 'app/db'." in done.err
+    cloudctl("apply", file, "--only", "app/", "--yes")
     assert stored(cloudctl) == {"app/db": "good", "other/key": "today"}
+    cloudctl("apply", file, "--only", "app/", "--prefix", "copy/", "--merge", "--yes")
+    for key in ("app/db", "copy/db"):
+        assert world.ask("GET", f"/kv/{key}?format=json").json["flags"] == 7
 
     assert "--only PREFIX" in cloudctl("apply", file, "--prefix", "app/", "--yes").err
     missing = ("apply", file, "--only", "none/", "--prefix", "app/", "--yes")
