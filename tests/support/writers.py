@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator, Sequence
 from urllib.parse import urlsplit
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from tests.support.cluster import TIMEOUT_S, Cluster, wait_for
 from tests.support.plain_http import RESPONSE_TIMEOUT_S, Connection, NoResponse, NotSent, Request, Response
@@ -24,7 +24,7 @@ ATTEMPT_TIMEOUT_S = 3.0
 
 
 class FailoverConnection:
-    """Connects to one of several nodes at a time."""
+    """Connects to one of several nodes at a time. It calls itself curl, so a follower redirects its writes."""
 
     def __init__(self, ports: Sequence[int], timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
         self._ports = list(ports)
@@ -34,7 +34,7 @@ class FailoverConnection:
     def ask(self, request: Request) -> Response:
         """Send a request to the current node. Raises NotSent or NoResponse."""
         self._connection = self._connection or Connection(self._ports[0], self._timeout_s)
-        response = self._connection.ask(request)
+        response = self._connection.ask(evolve(request, headers=(*request.headers, ("User-Agent", "curl/8.5.0"))))
         if self._connection.is_ending:
             self.close()
         return response

@@ -94,7 +94,7 @@ def test_the_walkthrough_of_the_go_program_works_with_its_configs(tmp_path: Path
 def check_keys(cluster: Cluster) -> None:
     leader = cluster.members[cluster.leader()]
     follower = cluster.members[cluster.others(leader.name)[0]]
-    redirect = follower.ask("PUT", "/kv/foo", b"bar")
+    redirect = follower.ask("PUT", "/kv/foo", b"bar", User_Agent="curl/8.5.0")
     assert (redirect.status, redirect.headers["location"]) == (307, f"{leader.url}/kv/foo")
     assert leader.ask("PUT", "/kv/foo", b"bar").status == 200
     assert run(cluster.folder, CLOUDCTL, "-server", follower.url, "get", "foo").stdout == "bar"

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.documented import ROUTES
+from tests.support.memory_http import CURL
 
 pytestmark = pytest.mark.forwarding
 
@@ -67,7 +68,7 @@ def test_every_write_takes_an_empty_body_for_no_body(world, node, content_type):
 )
 def test_a_follower_forwards_a_stream_but_redirects_an_ordinary_write(make_world, method, path, content_type, content):
     world = make_world()
-    headers = {"Content-Type": content_type}
+    headers = CURL | {"Content-Type": content_type}
     assert world.ask(method, path, headers, content, node="follower").code == 307
     stream = b"%x\r\n%b\r\n%b" % (len(content), content, LAST_CHUNK)
     assert world.ask(method, path, headers | CHUNKED, stream, node="follower").code == 200

@@ -10,7 +10,7 @@ from minicloud.kv.outcomes import PutDone
 from minicloud.node.errors import NotLeader, ProposalLost, ProposalUnresolved
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.web.limits import FORWARD_MARGIN_S, MAX_FORWARD_RESPONSE_BYTES
-from tests.support.memory_http import encode_request
+from tests.support.memory_http import CURL, encode_request
 from tests.unit.web.credentials import BEARER, TOKEN
 
 # Redirects
@@ -18,7 +18,7 @@ from tests.unit.web.credentials import BEARER, TOKEN
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 def test_a_write_on_a_follower_is_redirected_to_the_leader(world, method):
-    response, leader = world.ask(method, "/kv/a", body=b"x", node="follower"), world.member()
+    response, leader = world.ask(method, "/kv/a", CURL, b"x", node="follower"), world.member()
     assert response.code == 307
     assert response["Location"] == f"http://{leader.http_addr}/kv/a"
     assert response.json["detail"].startswith("Nothing was written. Follow the redirect to the leader")
@@ -31,25 +31,25 @@ def test_a_write_on_a_follower_is_redirected_to_the_leader(world, method):
     "target", ["/kv/a%2Fb//c/..d?timeout=5s&redirect", "/kv/%D0%BA?redirect=1&timeout=1s", "/kv/a;?", "/kv/a%3b;=+"]
 )
 def test_the_location_has_the_unchanged_path_and_query(world, target):
-    response = world.ask("PUT", target, body=b"x", node="follower")
+    response = world.ask("PUT", target, CURL, b"x", node="follower")
     assert response["Location"] == f"http://{world.member().http_addr}{target}"
 
 
 def test_a_redirected_write_succeeds_on_the_leader(world):
-    location = world.ask("PUT", "/kv/a%2Fb?timeout=5s", body=b"x", node="follower")["Location"]
+    location = world.ask("PUT", "/kv/a%2Fb?timeout=5s", CURL, b"x", node="follower")["Location"]
     target = location.removeprefix(f"http://{world.member().http_addr}")
     assert world.ask("PUT", target, body=b"x").code == 200
     assert world.value("a/b") == b"x"
 
 
 def test_a_redirect_replaces_the_host_of_an_absolute_target(world):
-    response = world.ask("PUT", "http://127.0.0.1:9002/kv/a?timeout=1s", body=b"x", node="follower")
+    response = world.ask("PUT", "http://127.0.0.1:9002/kv/a?timeout=1s", CURL, b"x", node="follower")
     assert response["Location"] == f"http://{world.member().http_addr}/kv/a?timeout=1s"
 
 
 def test_the_location_is_https_if_the_cluster_uses_tls(make_world):
     world = make_world(tls=True)
-    response = world.ask("PUT", "/kv/a", body=b"x", node="follower")
+    response = world.ask("PUT", "/kv/a", CURL, b"x", node="follower")
     assert response["Location"] == f"https://{world.member().http_addr}/kv/a"
 
 
@@ -75,37 +75,54 @@ def test_a_lost_proposal_is_retryable(scripted):
 def test_a_redirect_does_not_wait_for_the_body(world, size):
     connection = world.connect("follower")
     connection.methods.append("PUT")
-    connection.send(encode_request("PUT", "/kv/a", {"Content-Length": str(size)}))
+    connection.send(encode_request("PUT", "/kv/a", CURL | {"Content-Length": str(size)}))
     assert connection.responses[0].code == 307
 
 
 def test_a_client_that_expects_100_continue_is_redirected_instead(world):
     connection = world.connect("follower")
     connection.methods.append("PUT")
-    connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "5", "Expect": "100-continue"}))
+    connection.send(encode_request("PUT", "/kv/a", CURL | {"Content-Length": "5", "Expect": "100-continue"}))
     assert [response.code for response in connection.responses] == [307]
 
 
 def test_the_connection_stays_open_after_a_redirect_of_a_small_write(world):
     connection = world.connect("follower")
     for _ in range(2):
-        connection.request("PUT", "/kv/a", body=b"x")
+        connection.request("PUT", "/kv/a", CURL, b"x")
         assert connection.response().code == 307
+
+
+@pytest.mark.parametrize(
+    ("query", "agent"), [("", "curl/7.55.1"), ("", "minicloud-client/0.21"), ("?redirect", "python-httpx/0.28.1")]
+)
+def test_curl_and_our_clients_are_redirected_and_so_is_a_client_that_asks(world, query, agent):
+    assert world.ask("PUT", "/kv/a" + query, {"User-Agent": agent}, b"x", node="follower").code == 307
 
 
 # Forwarding
 
 
+@pytest.mark.parametrize(
+    "agent", [None, "python-httpx/0.28.1", "Java-http-client/21", "Ruby", "PycURL/7 libcurl/8.5.0"]
+)
+def test_the_write_of_any_other_client_is_forwarded(world, agent):
+    """These clients raise nothing at a 307, so their programs would take it for a success."""
+    response = world.ask("PUT", "/kv/a", {} if agent is None else {"User-Agent": agent}, b"x", node="follower")
+    assert (response.code, response["Minicloud-Forwarded-By"]) == (200, world.id_of("follower"))
+    assert world.value("a") == b"x"
+
+
 def test_a_write_with_authorization_is_forwarded(make_world):
     """HTTP clients drop this header on a redirect to another port."""
     world = make_world(auth_token=TOKEN)
-    response = world.ask("PUT", "/kv/a", BEARER, b"x", node="follower")
+    response = world.ask("PUT", "/kv/a", BEARER | CURL, b"x", node="follower")
     assert (response.code, response["Minicloud-Forwarded-By"]) == (200, world.id_of("follower"))
     assert world.ask("PUT", "/kv/a?redirect", BEARER, b"x", node="follower").code == 307
 
 
 def test_a_follower_forwards_on_request(world):
-    response = world.ask("PUT", "/kv/a?forward", body=b"x", node="follower")
+    response = world.ask("PUT", "/kv/a?forward", CURL, b"x", node="follower")
     revision = world.revision()
     assert response.json == {"key": "a", "revision": revision, "created": True}
     assert response["ETag"] == f'"{revision}"'
@@ -116,7 +133,7 @@ def test_a_follower_forwards_on_request(world):
 
 
 def test_a_follower_forwards_if_that_is_configured(forwarding):
-    response = forwarding.ask("PUT", "/kv/a", body=b"x", node="other")
+    response = forwarding.ask("PUT", "/kv/a", CURL, b"x", node="other")
     assert response["Minicloud-Forwarded-By"] == forwarding.id_of("other")
     assert forwarding.ask("DELETE", "/kv/a", node="other").json["deleted"] is True
 

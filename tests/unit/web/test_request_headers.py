@@ -6,6 +6,7 @@ from urllib.parse import quote, unquote, urljoin, urlsplit
 import pytest
 
 from tests.support.documented import ROUTES
+from tests.support.memory_http import CURL
 
 pytestmark = pytest.mark.medium
 
@@ -109,7 +110,7 @@ def test_accept_chooses_between_a_page_and_an_export(world, accept, content_type
 @pytest.mark.parametrize("key", ["a/../b", "./b", "a/.", "..", ".", "a\\..\\b", "ü/../{b}", "a..b/.c"])
 def test_a_client_that_resolves_a_redirect_writes_the_same_key(world, key):
     target = "/kv/" + quote(key, safe="/\\{}")
-    location = world.ask("PUT", target + "?ttl=1h", body=b"v", node="follower")["Location"]
+    location = world.ask("PUT", target + "?ttl=1h", CURL, body=b"v", node="follower")["Location"]
     # Without its origin, the URL is resolved in full. Browsers also replace each backslash.
     resolved = urlsplit(urljoin("http://node/", location.replace("\\", "/").split("/", 3)[3]))
     assert resolved.query == "ttl=1h"

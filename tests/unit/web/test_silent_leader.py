@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.node import leader_waits
 from tests.sim.stage import ELECTION_S, Traffic, isolate
-from tests.support.memory_http import encode_request
+from tests.support.memory_http import CURL, encode_request
 from tests.unit.web.credentials import JSON
 
 pytestmark = pytest.mark.own_cluster
@@ -24,9 +24,9 @@ WRITES = {
 }
 
 
-def send(world, *request):
+def send(world, method, target, headers, body, client=CURL):
     connection = world.connect("follower")
-    connection.request(*request)
+    connection.request(method, target, headers | client, body)
     return connection
 
 
@@ -55,6 +55,13 @@ def test_each_write_is_redirected_to_the_new_leader(world):
     freeze_leader(world, "other")
     connections = [send(world, *write) for write in WRITES.values()]
     assert {redirected_to(connection) for connection in connections} == {world.id_of("other")}
+
+
+def test_each_write_of_another_client_is_forwarded_to_the_new_leader(world):
+    freeze_leader(world, "other")
+    responses = [connection.response() for connection in [send(world, *write, client={}) for write in WRITES.values()]]
+    assert {response.code for response in responses} == {200}
+    assert world.value("a", "other") == b"1"
 
 
 def test_each_write_is_carried_out_if_the_follower_is_elected(world):
@@ -115,7 +122,7 @@ def test_a_write_is_also_held_if_the_leader_falls_silent_while_its_body_arrives(
     cluster = world.cluster
     connection = world.connect("leader")
     connection.methods.append("PUT")
-    connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "1"}))
+    connection.send(encode_request("PUT", "/kv/a", CURL | {"Content-Length": "1"}))
     world.node("leader").transfer(world.id_of("follower"), 2.0)
     cluster.until(lambda: world.node("leader").leader_id == world.id_of("follower"), ELECTION_S)
     cluster.process(world.id_of("follower")).stop_acting()

@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.support.memory_http import CURL
+
 pytestmark = pytest.mark.forwarding
 
 
@@ -57,7 +59,7 @@ def test_a_counter_has_no_conditions(world):
 
 
 def test_a_follower_redirects_an_add(make_world):
-    response = add(make_world(), "n?add=1", "follower")
+    response = add(make_world(), "n?add=1", "follower", headers=CURL)
     assert response.code == 307
     assert response["Location"].endswith("/kv/n?add=1")
 

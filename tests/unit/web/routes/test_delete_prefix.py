@@ -6,6 +6,7 @@ from twisted.internet.defer import succeed
 from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import DeletePrefixDone
 from minicloud.node.errors import ProposalLost
+from tests.support.memory_http import CURL
 
 pytestmark = pytest.mark.forwarding
 
@@ -54,5 +55,5 @@ def test_a_repeated_request_returns_the_first_result_and_deletes_nothing(world):
 
 
 def test_a_follower_redirects_the_deletion_of_a_prefix(make_world):
-    response = make_world().ask("DELETE", "/kv?prefix=a", node="follower")
+    response = make_world().ask("DELETE", "/kv?prefix=a", CURL, node="follower")
     assert (response.code, response["Location"].endswith("/kv?prefix=a")) == (307, True)

@@ -8,6 +8,7 @@ import pytest
 from minicloud.metrics.gauges import NodeGauges
 from minicloud.node.errors import NotLeader
 from minicloud.web.middleware import released_tickets
+from tests.support.memory_http import CURL
 
 pytestmark = pytest.mark.forwarding
 
@@ -112,7 +113,7 @@ def test_a_key_that_never_expires_says_so_at_once(world, node):
 
 def test_a_follower_redirects_any_key(make_world):
     world = make_world()
-    response = world.ask("POST", "/locks/a/../b?ttl=1s", node="follower")
+    response = world.ask("POST", "/locks/a/../b?ttl=1s", CURL, node="follower")
     assert response["Location"] == f"http://{world.member().http_addr}/locks/a%2F..%2Fb?ttl=1s"
 
 
@@ -153,7 +154,7 @@ def test_bad_parameters_are_rejected(world):
 def test_a_redirect_to_a_new_leader_has_the_time_that_is_left(make_world, query, left_s):
     world = make_world()
     take(world)
-    connection = queue(world, query)
+    connection = queue(world, query + "&redirect")
     world.pass_time(0.5)
     world.node()._waiters.fail_all(NotLeader(world.member("other")))
     (wait,) = re.findall(r"&wait=([0-9.]+)s", connection.response()["Location"])

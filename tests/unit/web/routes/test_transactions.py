@@ -10,7 +10,7 @@ from twisted.internet.defer import succeed
 from minicloud.kv.commands import MAX_OPERATIONS
 from minicloud.kv.outcomes import ResultsTooLarge, TransactionFailed
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
-from tests.support.memory_http import encode_request
+from tests.support.memory_http import CURL, encode_request
 
 pytestmark = pytest.mark.forwarding
 
@@ -192,7 +192,7 @@ def test_a_transaction_needs_its_content_type(world, node):
 
 
 def test_a_follower_redirects_a_transaction(make_world):
-    response = transact(make_world(), {}, "follower")
+    response = transact(make_world(), {}, "follower", JSON | CURL)
     assert (response.code, response["Location"].endswith("/txn")) == (307, True)
 
 
