@@ -92,7 +92,7 @@ def _leader_among(members: Sequence[Observed]) -> Observed | None:
     # a leader that does not respond, unless it is reported as healthy.
     by_id = {node.node_id: node for node in members}
     for node in sorted(members, key=lambda node: -node.status.term):
-        leader = by_id.get(node.status.leader_id)
+        leader = by_id.get(node.status.leader_id or "")
         if leader is None or leader.healthy is False or leader.status.state not in ("", "Leader"):
             continue
         if leader.healthy or leader.responds is not False:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from minicloud.common.status import PaceDocument
 from minicloud.health import stability
 from minicloud.health.findings import Verdict, listed
 from minicloud.health.liveness import ClusterHealth
@@ -23,7 +24,7 @@ SLOW_COMMIT_HEARTBEATS = 2
 
 
 def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
-    overloaded = [node for node in cluster.members if node.status.pace.queue_ms >= QUEUE_MS]
+    overloaded = [node for node in cluster.members if _pace(node).queue_ms >= QUEUE_MS]
     if overloaded:
         yield _overloaded(overloaded)
     if cluster.leader is not None and _commits_slowly(cluster.leader):
@@ -32,9 +33,13 @@ def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
             yield _slow_writes(cluster.leader, cluster.voters)
 
 
+def _pace(node: Observed) -> PaceDocument:
+    return node.status.pace or PaceDocument(queue_ms=0, busy_percent=0, commit_ms=0)
+
+
 def _commits_slowly(leader: Observed) -> bool:
-    limit_ms = max(SLOW_COMMIT_MS, SLOW_COMMIT_HEARTBEATS * leader.status.heartbeat_ms)
-    return leader.status.pace.commit_ms >= limit_ms
+    limit_ms = max(SLOW_COMMIT_MS, SLOW_COMMIT_HEARTBEATS * (leader.status.heartbeat_ms or 0))
+    return _pace(leader).commit_ms >= limit_ms
 
 
 def _is_needed_for_commits(cluster: ClusterHealth, group: Sequence[Observed]) -> bool:
@@ -45,11 +50,10 @@ def _is_needed_for_commits(cluster: ClusterHealth, group: Sequence[Observed]) ->
 
 def _overloaded(nodes: Sequence[Observed]) -> Verdict:
     text = " ".join(
-        f"Requests queue up on {node.node_id}, which uses {node.status.pace.busy_percent} % of a core."
-        for node in nodes
+        f"Requests queue up on {node.node_id}, which uses {_pace(node).busy_percent} % of a core." for node in nodes
     )
     step = "Run 'cloudctl top' to see who sends them."
-    if held_back := [node.node_id for node in nodes if node.status.pace.busy_percent <= HELD_BACK_PERCENT]:
+    if held_back := [node.node_id for node in nodes if _pace(node).busy_percent <= HELD_BACK_PERCENT]:
         step = (
             f"On {listed(held_back)}, look for a CPU limit, other busy programs, or a slow disk. "
             "Then run 'cloudctl top' to see who sends the requests."
@@ -58,7 +62,7 @@ def _overloaded(nodes: Sequence[Observed]) -> Verdict:
 
 
 def _slow_writes(leader: Observed, voters: Sequence[Observed]) -> Verdict:
-    text = f"The leader {leader.node_id} needs at least {leader.status.pace.commit_ms} ms to commit a write."
+    text = f"The leader {leader.node_id} needs at least {_pace(leader).commit_ms} ms to commit a write."
     syncs = []
     for node in voters:
         if syncs_ms := sorted(node.status.recent_syncs_ms):

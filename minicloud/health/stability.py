@@ -174,10 +174,10 @@ def _step_for(stalls: Sequence[StallDocument]) -> str:
 def _unequal_timeouts(cluster: ClusterHealth) -> Iterator[Verdict]:
     # Yield a finding if a member would give up on a voter's heartbeats too soon. Every voter
     # counts, because it may lead next.
-    slowest = max(cluster.voters, key=lambda node: node.status.heartbeat_ms, default=None)
+    slowest = max(cluster.voters, key=lambda node: node.status.heartbeat_ms or 0, default=None)
     if slowest is None:
         return
-    needed_ms = HEARTBEATS_PER_ELECTION_TIMEOUT * slowest.status.heartbeat_ms
+    needed_ms = HEARTBEATS_PER_ELECTION_TIMEOUT * (slowest.status.heartbeat_ms or 0)
     too_short = [
         f"{node.node_id} ({min(timeouts_ms)} ms)"
         for node in cluster.members
@@ -186,7 +186,7 @@ def _unequal_timeouts(cluster: ClusterHealth) -> Iterator[Verdict]:
     if too_short:
         text = (
             f"The election timeout of {listed(too_short)} is too short for {slowest.node_id}, "
-            f"whose heartbeat_ms is {slowest.status.heartbeat_ms}."
+            f"whose heartbeat_ms is {slowest.status.heartbeat_ms or 0}."
         )
         step = f"Raise election_timeout_ms on all nodes first, to at least {needed_ms}, and only then heartbeat_ms."
         yield Verdict("unequal_timeouts", "warn", "Unequal timeouts", text, step)

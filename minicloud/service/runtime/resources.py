@@ -11,9 +11,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from attrs import define
+from attrs import Factory, define
 
-from minicloud.common.status import RaftStatusDocument
 from minicloud.storage.fs.files import is_set_aside
 
 # A measurement is cached, because it lists the data folder, and anybody may request the status as
@@ -22,13 +21,14 @@ FRESH_S = 1.0
 
 
 @define
-class _Measurement:
-    """A field is None if it could not be measured."""
+class Measurement:
+    """A field is None if it could not be measured, for example for lack of file descriptors."""
 
     memory_bytes: int | None = None
     data_dir_bytes: int | None = None
     disk_free_bytes: int | None = None
     disk_total_bytes: int | None = None
+    set_aside_folders: list[str] = Factory(list)
 
 
 class ResourceMeter:
@@ -38,24 +38,16 @@ class ResourceMeter:
         self._data_dir = data_dir
         self._now = now
         self._measured_s: float | None = None
-        self._last = _Measurement()
-        self._set_aside: list[str] = []
+        self._last = Measurement()
 
-    def fill_in(self, status: RaftStatusDocument) -> None:
-        """A field is None if it could not be measured, for example for lack of file descriptors."""
+    def read(self) -> Measurement:
         if self._measured_s is None or self._now() >= self._measured_s + FRESH_S:
             self._measured_s = self._now()
             self._last = self._measure()
-            with suppress(OSError):
-                self._set_aside = sorted(filter(is_set_aside, os.listdir(self._data_dir)))
-        status.set_aside_folders = self._set_aside
-        status.memory_bytes = self._last.memory_bytes
-        status.data_dir_bytes = self._last.data_dir_bytes
-        status.disk_free_bytes = self._last.disk_free_bytes
-        status.disk_total_bytes = self._last.disk_total_bytes
+        return self._last
 
-    def _measure(self) -> _Measurement:
-        usage = _Measurement()
+    def _measure(self) -> Measurement:
+        usage = Measurement(set_aside_folders=self._last.set_aside_folders)
         with suppress(OSError):
             usage.memory_bytes = _resident_bytes()
         with suppress(OSError):
@@ -63,6 +55,8 @@ class ResourceMeter:
             usage.disk_free_bytes = disk.free
             usage.disk_total_bytes = disk.total
             usage.data_dir_bytes = _folder_bytes(self._data_dir)
+        with suppress(OSError):
+            usage.set_aside_folders = sorted(filter(is_set_aside, os.listdir(self._data_dir)))
         return usage
 
 

@@ -8,7 +8,6 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from minicloud.common.status import RaftStatusDocument
 from minicloud.common.throttle import Throttle
 from minicloud.http.limits import LASTING_SHARE, SHARE_OF_ONE_ADDRESS
 from minicloud.http.messages import Request
@@ -61,14 +60,14 @@ class WatchSlots(Slots):
         super().__init__(limit, what, owner_of, within)
         self._now = now
         self._warnings = Throttle(now)
-        self._refused_count = 0
+        self.refused_count = 0
         self._refused_at = 0.0
 
     def take(self, request: Request, may_exceed: bool = False) -> None:
         try:
             super().take(request, may_exceed)
         except Problem:
-            self._refused_count += 1
+            self.refused_count += 1
             self._refused_at = self._now()
             if self._warnings.admits():
                 self._log_refusal(request)
@@ -81,13 +80,12 @@ class WatchSlots(Slots):
             "refused a watch from {address} ({refused} since this node started), because too many watches or waits "
             "are open. Of {watches} watches, {most} come from {busiest}. Run cloudctl top",
             address=request.address,
-            refused=self._refused_count,
+            refused=self.refused_count,
             watches=len(self),
             most=counts[busiest],
             busiest=busiest,
         )
 
-    def describe(self, status: RaftStatusDocument) -> None:
-        status.refused_watches = self._refused_count
-        if self._refused_count:
-            status.watch_refused_seconds_ago = int(self._now() - self._refused_at)
+    @property
+    def refused_seconds_ago(self) -> int | None:
+        return int(self._now() - self._refused_at) if self.refused_count else None

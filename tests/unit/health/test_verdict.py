@@ -3,7 +3,6 @@
 import ast
 from typing import Any
 
-import attrs
 import pytest
 from attrs import evolve
 
@@ -288,8 +287,7 @@ def test_an_election_that_does_not_end_is_a_lost_quorum() -> None:
     ids=lambda value: type(value).__name__,
 )
 def test_a_field_of_any_type_gives_a_verdict(value: object) -> None:
-    fields = set(attrs.fields_dict(ReportedStatus))
-    assert fields < set(RaftStatusDocument.__struct_fields__)
+    fields = set(RaftStatusDocument.__struct_fields__)
     for changes in (dict.fromkeys(fields - {"node_id"}, value), *({name: value} for name in fields)):
         assert judge([node("n1", **changes), node("n2", **changes), node("n3")]).code in GUIDES
 
@@ -298,6 +296,11 @@ def test_a_field_of_another_type_is_unknown_and_spoils_no_other() -> None:
     status = node("n1", term="2", store_bytes=True, refused_ids=[1], disk_free_bytes=2**70, max_store_bytes=9).status
     assert (status.term, status.store_bytes, status.refused_ids, status.disk_free_bytes) == (0, None, [], None)
     assert (status.max_store_bytes, status.state) == (9, "Leader")
+
+
+def test_the_verdicts_see_every_field_and_no_default_claims_anything() -> None:
+    assert ReportedStatus.__struct_fields__ == RaftStatusDocument.__struct_fields__
+    assert [name for name in ReportedStatus.__struct_fields__ if getattr(silent("n1").status, name)] == []
 
 
 def test_a_newer_node_may_send_new_fields_and_new_words() -> None:
