@@ -10,15 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING
 
 from minicloud.kv.commands import MAX_DELETED_KEYS, Edit, Guard, Rewrite
+from minicloud.kv.keyspace import Keyspace
 from minicloud.kv.outcomes import Conflict, TooMany
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import ExtraRecord, Record, extras_of, is_permanent
-
-if TYPE_CHECKING:
-    from minicloud.kv.store import Store
 
 MAX_GUARDED_KEYS = 100_000  # Limit on the keys under the prefix of a Guard. Checking that many takes about 10 ms.
 
@@ -26,14 +23,14 @@ _revision_of = attrgetter("revision")
 _ttl_of = attrgetter("ttl_ms")
 
 
-def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
+def conflict_of(store: Keyspace, command: Rewrite) -> Conflict | TooMany | None:
     for edit in command.edits:
         if (conflict := _edit_conflict(store, edit)) is not None:
             return conflict
     return None if command.guard is None else _guard_conflict(store, command.guard)
 
 
-def holder_conflict(store: Store, key: str, record: Record | None) -> Conflict | None:
+def holder_conflict(store: Keyspace, key: str, record: Record | None) -> Conflict | None:
     """No edit may touch a key that expires, or a lock that a client holds or waits for."""
     if record is None:
         is_awaited = store.leases.is_delayed(key) or store.queues.first(key) is not None
@@ -44,7 +41,7 @@ def holder_conflict(store: Store, key: str, record: Record | None) -> Conflict |
     return Conflict(key, "held" if extras.ticket or extras.hold else "expires", record.revision)
 
 
-def _edit_conflict(store: Store, edit: Edit) -> Conflict | None:
+def _edit_conflict(store: Keyspace, edit: Edit) -> Conflict | None:
     record = store.get(edit.key)
     if (conflict := holder_conflict(store, edit.key, record)) is not None:
         return conflict
@@ -53,7 +50,7 @@ def _edit_conflict(store: Store, edit: Edit) -> Conflict | None:
     return None if record.revision == edit.revision else Conflict(edit.key, "changed", record.revision)
 
 
-def _guard_conflict(store: Store, guard: Guard) -> Conflict | TooMany | None:
+def _guard_conflict(store: Keyspace, guard: Guard) -> Conflict | TooMany | None:
     # The check does not need the history. A key that was written has a revision above the guard's.
     # If there is no such key, then a smaller number of keys means that a key was deleted.
     #
@@ -85,7 +82,7 @@ def _only_permanent(records: Collection[Record]) -> Collection[Record]:
     return records
 
 
-def _deleted_key(store: Store, guard: Guard) -> str:
+def _deleted_key(store: Keyspace, guard: Guard) -> str:
     # Return a key that was deleted after the guard's revision, or else the prefix itself. Only the
     # first MAX_DELETED_KEYS key histories under the prefix are searched.
     for key, history in islice(store.history.items(KeyRange(guard.prefix)), MAX_DELETED_KEYS):
