@@ -7,12 +7,12 @@ from typing import Any, Literal
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
+from minicloud.common.timestamps import time_text
 from minicloud.kv.history.reads import NotKept, key_at
 from minicloud.kv.history.versions import Forgetting, Version
 from minicloud.kv.store import Store
 from minicloud.web.bodies.items import text_or_bytes
 from minicloud.web.limits import MAX_PAGE_BYTES
-from minicloud.web.points_in_time import time_text
 
 _encode = msgspec.json.Encoder().encode
 

@@ -5,9 +5,9 @@ from urllib.parse import quote
 
 import pytest
 
+from minicloud.common.timestamps import time_text
 from minicloud.kv.commands import Edit, Rewrite
 from minicloud.kv.history import reads as history_reads
-from minicloud.web.points_in_time import time_text
 from minicloud.web.routes import listing
 from tests.support.memory_http import parse_response
 from tests.support.world import RealWorld, new_cluster

@@ -2,8 +2,8 @@
 
 import pytest
 
+from minicloud.common.timestamps import time_text
 from minicloud.kv.history import clock_faults
-from minicloud.web.points_in_time import time_text
 from tests.support.world import RealWorld, new_cluster
 
 MINUTE_S = 60

@@ -1,0 +1,15 @@
+"""The audit log: files of JSON lines that say who has changed what, and who has read what.
+
+``changes`` turns the applied log entries into lines, and ``web`` reports reads and refusals. Both
+hand their lines to ``log``, which queues them, so that no request waits for the disk. A thread
+appends them to the files in ``rotation``.
+
+The folder::
+
+    changes.jsonl, access.jsonl    the newest lines
+    changes-<time>.jsonl, ...      older lines, in *pieces*
+    position                       the last log entry whose lines are synced
+    audit.lock                     locked while a process writes here
+
+No line may have a value, a secret, a hash of one, or a search text.
+"""

@@ -1,0 +1,69 @@
+"""Opens the audit log's folder on the real disk, and runs the thread that writes there."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from twisted.logger import Logger
+
+from minicloud.audit.log import AuditLog
+from minicloud.common.system.private_files import create_private
+from minicloud.service.runtime.resources import disk_size
+from minicloud.storage.fs.real_files import RealFiles
+
+INTERVAL_S = 1.0  # The time between two rounds of writing. Each round costs a few syncs.
+
+STOP_WAIT_S = 2.0  # How long a stopping node waits for the last lines.
+
+_log = Logger()
+
+
+class _PrivateFiles(RealFiles):
+    """On Windows, a file would otherwise inherit its readers from the folder."""
+
+    def create(self, path: str) -> Any:
+        with suppress(FileExistsError):
+            os.close(create_private(self.describe(path)))
+        return super().create(path)
+
+
+class AuditThread:
+    def __init__(self, folder: Path, max_bytes: int | None, reactor: Any) -> None:
+        self.log = AuditLog(_PrivateFiles(folder), max_bytes, disk_size(folder), reactor.seconds, time.time)
+        self._folder = str(folder.absolute())
+        self._reactor = reactor
+        self._is_stopping = False
+        self._thread = threading.Thread(target=self._run, name="audit", daemon=True)
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def stop(self) -> None:
+        self._is_stopping = True
+        self.log.is_urgent.set()
+        self._thread.join(STOP_WAIT_S)
+
+    def _run(self) -> None:
+        problem = ""
+        while True:
+            self.log.is_urgent.clear()
+            is_last_round = self._is_stopping
+            self.log.write_queued()
+            if is_last_round:
+                break
+            if self.log.problem != problem:
+                problem = self.log.problem
+                self._reactor.callFromThread(self._report, problem)
+            self.log.is_urgent.wait(INTERVAL_S)
+        self.log.close()
+
+    def _report(self, problem: str) -> None:
+        if problem:
+            _log.warn("the audit log in {folder} cannot be written: {problem}", folder=self._folder, problem=problem)
+        else:
+            _log.info("the audit log in {folder} is written again", folder=self._folder)
