@@ -3,14 +3,14 @@
 import asyncio
 import os
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import aclosing, closing, suppress
 from contextvars import Context, copy_context
 
 import httpx
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.client import AsyncClient, Client, ClientError, InvalidResponse, LockLost, Unauthorized
+from minicloud.client import AsyncClient, Client, ClientError, InvalidResponse, LockLost, Unauthorized, Unavailable
 from minicloud.client.fences import JobFence
 from minicloud.client_config.connection import ChosenCluster
 from tests.unit.client.accepting_node import DONE, SERVER, TTL_S, AcceptingNode
@@ -18,6 +18,15 @@ from tests.unit.client.accepting_node import DONE, SERVER, TTL_S, AcceptingNode
 FENCE_LOST = {"status": 412, "code": "fence_lost", "detail": "it is gone"}
 
 CLUSTER_IDS = {"a": "1", "same": "1", "other": "2", "unknown": ""}
+
+# The token "t" has the further secret "t2". All other secrets are refused.
+RIGHTS = {
+    "t": {"role": "application", "name": "admin"},
+    "t2": {"role": "application", "name": "admin"},
+    "u": {"role": "application", "name": "u"},
+    "root": {"role": "admin", "name": None},
+    "root2": {"role": "admin", "name": None},
+}
 
 WRITES = {
     "put": lambda kv, **options: kv.put("k", "v", **options),
@@ -33,10 +42,22 @@ WRITES = {
 }
 
 
+def secret_of(request):
+    return request.headers.get("Authorization", "").removeprefix("Bearer ")
+
+
 class Clusters(AcceptingNode):
     """Each host is a node of the cluster that CLUSTER_IDS gives it."""
 
+    down = ()
+
     def respond(self, request):
+        if request.url.host in self.down:
+            raise httpx.ConnectError("refused")
+        if request.url.path == "/rights":
+            self.requests.append(request)
+            rights = RIGHTS.get(secret_of(request))
+            return httpx.Response(200 if rights else 401, json=rights)
         if request.url.path != "/cluster/status":
             return super().respond(request)
         self.requests.append(request)
@@ -67,7 +88,7 @@ def node():
 @pytest.fixture
 def in_job(monkeypatch):
     def enter(cluster_id="1", token="t"):
-        job = JobFence.of("job:7", ChosenCluster(servers=(SERVER,), token=token), cluster_id)
+        job = JobFence.of("job:7", ChosenCluster(servers=(SERVER,), token=token), cluster_id, "application admin")
         for name, value in job.as_variables().items():
             monkeypatch.setenv(name, value)
 
@@ -164,6 +185,13 @@ OTHER_CLIENTS = [
     ("unknown", "t", True),
     ("other", "t", False),
     ("a", "u", False),
+    ("a", "", False),
+    ("a", "root", False),
+    ("a", "revoked", False),
+    ("a", "t2", True),
+    ("same", "t2", True),
+    ("unknown", "t2", False),
+    ("other", "t2", False),
 ]
 
 
@@ -178,8 +206,38 @@ def test_so_is_a_client_in_a_job(node, in_job, host, token, is_fenced):
     in_job()
     kv = node.at(host, token)
     assert node.fence_of_put(kv) == node.fence_of_put(kv) == ("job:7" if is_fenced else None)
-    assert len(node.requests) == (2 if host == "unknown" else 1), "a known id is asked for only once"
+    assert len(node.requests) == (2 if (host, token) == ("unknown", "t") else 1), "each is asked for only once"
     assert node.fence_of(WRITES["put"], kv, fence=False) is None
+
+
+def test_two_secrets_of_the_administrator_are_one_token(node):
+    with node.at("a", "root").lock("lock", TTL_S):
+        assert node.fence_of_put(node.at("a", "root2")) == "lock:12"
+
+
+@pytest.mark.parametrize("host", ["same", "other"])
+def test_comparing_two_tokens_shows_neither_secret_to_the_servers_of_the_other(node, host):
+    with node.at("a", "t").lock("lock", TTL_S):
+        node.at(host, "u").put("k", "v")
+    assert {(each.url.host, secret_of(each)) for each in node.requests} == {("a", "t"), (host, "u")}
+
+
+def test_the_other_secret_is_fenced_although_the_server_of_the_holder_is_down(node):
+    worker = Client("a:9001,same:9001", token="t2", transport=httpx.MockTransport(node.respond))
+    with node.at("a", "t").lock("lock", TTL_S):
+        node.down = ("a",)
+        assert node.fence_of_put(worker) == "lock:12"
+        node.down = ()
+
+
+def test_an_outage_is_not_taken_for_another_token(node):
+    worker = node.at("a", "t2")
+    with node.at("a", "t").lock("lock", TTL_S):
+        node.down = ("a",)
+        with pytest.raises(Unavailable):
+            worker.put("k", "v")
+        node.down = ()
+        assert node.fence_of_put(worker) == "lock:12"
 
 
 def test_a_fence_without_its_origin_applies_everywhere(node, monkeypatch):
@@ -287,6 +345,83 @@ def test_a_coroutine_that_outlives_a_failed_twisted_block_stays_fenced(node, net
 
     network.result(hold())
     assert node.fences_by_key() == {"after": None}
+
+
+@pytest.mark.parametrize("end", ["exception", "refused write", "exception, and a refused release"])
+def test_only_the_loss_of_an_ended_block_stops_a_task_with_its_own_lock(node, end):
+    async def main():
+        kv = node.async_client()
+        is_over = asyncio.Event()
+
+        async def survive():
+            await is_over.wait()
+            async with kv.lock("own", TTL_S):
+                with suppress(LockLost):
+                    await kv.put("under its lock", "v")
+            with pytest.raises(LockLost):
+                await kv.put("after its lock", "v")
+
+        with suppress(KeyError, LockLost):
+            async with kv.lock("lock", TTL_S):
+                survivor = asyncio.create_task(survive())
+                node.refusal = None if end == "exception" else FENCE_LOST
+                if end == "refused write":
+                    await kv.delete("k")
+                raise KeyError
+        node.refusal = None
+        is_over.set()
+        await survivor
+
+    asyncio.run(main())
+    assert node.fences_by_key() == ({"under its lock": "own:12"} if end == "exception" else {})
+
+
+def test_a_lock_in_another_cluster_does_not_free_the_work_of_a_failed_block(node):
+    kv = node.client()
+    with pytest.raises(KeyError), kv.lock("lock", TTL_S):
+        job = copy_context()
+        raise KeyError
+    elsewhere = node.at("other").lock("own", TTL_S)
+    job.run(elsewhere.acquire)
+    with pytest.raises(LockLost):
+        job.run(kv.put, "k", "v")
+    elsewhere.release()
+
+
+def test_leaving_a_generator_is_an_orderly_end_of_its_block(node):
+    kv = node.client()
+
+    def jobs():
+        with kv.lock("lock", TTL_S):
+            yield copy_context()
+
+    with closing(jobs()) as generator:
+        job = next(generator)
+    job.run(kv.put, "k", "v")
+    assert node.fences_by_key() == {"k": None}
+
+
+@pytest.mark.parametrize("kind", ["asyncio", "twisted"])
+def test_so_is_leaving_an_async_generator(node, network, kind):
+    network.serve(SERVER, always=node.respond_to_twisted)
+
+    async def jobs(kv):
+        async with kv.lock("lock", TTL_S):
+            yield copy_context()
+
+    async def write(kv):
+        await kv.put("k", "v")
+
+    async def main(kv):
+        async with aclosing(jobs(kv)) as generator:
+            job = await anext(generator)
+        await job.run(asyncio.create_task if kind == "asyncio" else Deferred.fromCoroutine, write(kv))
+
+    if kind == "asyncio":
+        asyncio.run(main(node.async_client()))
+    else:
+        network.result(main(network.client(SERVER)))
+    assert node.fences_by_key() == {"k": None}
 
 
 def overtake(node, write, *, progress=(), is_lost=False):
