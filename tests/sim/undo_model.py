@@ -65,6 +65,10 @@ class TrueUndo:
     """The revision to which the undo of a key or of a prefix goes back."""
     selected_keys: int = 0
     """How many keys the author or the revisions have changed. That decides whether the undo has several steps."""
+    moves: set[int] = field(factory=set)
+    """For the undo of a key without a moment: the revisions to take back that have deleted another key with its value."""
+    is_move_known: bool = False
+    """Whether a store must still have the versions that show one of these moves."""
 
 
 def true_undo(
@@ -80,6 +84,7 @@ def true_undo(
 ) -> TrueUndo:
     """Return what an undo should do after the entry ``index``. The other arguments are those of ``Client.undo``, with revisions only."""
     state = model.history.states[index]
+    is_of_last_change = key is not None and at is None
     if key is not None:
         keys = [key]
         if at is None:
@@ -90,6 +95,8 @@ def true_undo(
         since = min(revisions) - 1 if at is None else at
 
     true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None, at=at)
+    true.moves = _moves(state.versions, key, at) if is_of_last_change else set()
+    true.is_move_known = bool(true.moves and true.moves & _moves(state.promised, key, at))
     has_unknown_revision = not all(_is_promised_whole(state, revision) for revision in revisions)
     for name in keys:
         versions = state.versions.get(name, ())
@@ -157,6 +164,19 @@ def _before_current_value(versions: tuple[Version, ...]) -> int:
         if _content_at(versions, version.revision - 1) != Content(version.value, version.flags):
             return version.revision - 1
     return 0
+
+
+def _moves(versions: Mapping[str, tuple[Version, ...]], key: str, at: int) -> set[int]:
+    """Return the revisions after ``at`` that gave a key the value of a key that they deleted."""
+    deleted = {
+        (later.revision, earlier.value)
+        for each in versions.values()
+        for earlier, later in pairwise(each)
+        if later.kind == "delete" and earlier.value is not None
+    }
+    return {
+        each.revision for each in versions.get(key, ()) if each.revision > at and (each.revision, each.value) in deleted
+    }
 
 
 def _is_in_use(model: Model, index: int, key: str) -> bool:
@@ -248,7 +268,12 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
         asked = {"prefix": prefix, "at": revision}
         plan = finish(undo.undo_prefix(store, prefix, revision))
     if plan is not None:
-        _check_plan(plan, true_undo(model, index, **asked), asked)
+        true = true_undo(model, index, **asked)
+        _check_plan(plan, true, asked)
+        if kind == "key" and plan.edits:
+            found = finish(undo.move_after(store, key, plan.at))
+            if found not in true.moves and (found is not None or true.is_move_known):
+                raise Violation(TRUE_UNDO, f"the undo of {asked} finds a move at {found}, but {true} is right")
 
 
 def _check_plan(plan: EditPlan, true: TrueUndo, asked: object) -> None:

@@ -40,6 +40,19 @@ async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -
     return (await _reach(site, request, plan, key)).problem(fault, advice, key=key, **fields)
 
 
+def half_of_a_move(revision: int, at: int) -> Problem:
+    """Return the refusal to undo only the new name of a move."""
+    # The old name is not given, because the token may not be allowed to read it. Without a ``key``,
+    # a partial undo does not plan again.
+    detail = (
+        f"The revision {revision} wrote this key and deleted another key with the same value, as a move does, "
+        "so this undo would leave the value under neither name. Nothing was changed. "
+        f"To take back the whole revision, run 'cloudctl undo --revision {revision}'. "
+        f"To give up the value, use 'cloudctl delete', or undo with --at {at}."
+    )
+    return Code.CONFLICT(detail, key=None, current_revision=None)
+
+
 async def _reach(site: Site, request: KvRequest[UndoOptions], plan: EditPlan, key: str | None) -> Reach:
     if request.options.named_revisions and key is not None:
         reach = await reach_of(site, request, key, is_prefix=False)

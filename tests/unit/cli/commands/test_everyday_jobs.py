@@ -200,23 +200,13 @@ def test_a_move_names_the_undo_that_takes_it_back(cloudctl, world, settings):
     assert "may remove the only copy" in refused.err
 
 
-def test_an_undo_of_only_the_new_name_says_how_to_get_the_old_one(cloudctl, world, settings):
-    assert "Hint" not in cloudctl("undo", "shop/mail", "--dry-run").err
+def test_an_undo_of_only_the_new_name_is_refused_and_says_how_to_get_the_old_one(cloudctl, world, settings):
     cloudctl("move", "shop/mail", "shop/smtp", "--yes", "-m", "a better name")
-    undone = cloudctl("undo", "shop/smtp", "--yes")
-    cloudctl(*re.search(r"run 'cloudctl (.*)'", undone.err)[1].split(), "--yes")
+    refused = cloudctl("undo", "shop/smtp", "--yes")
+    assert (refused.status, world.value("shop/smtp")) == (4, KEYS["shop/mail"])
+    assert "'cloudctl delete'" in refused.err
+    cloudctl(*re.search(r"run 'cloudctl (.*?)'", refused.err)[1].split(), "--yes")
     assert state(world) == KEYS
-
-
-@pytest.mark.thorough(but_first=1)
-@pytest.mark.parametrize("changed_since", ["unrelated", "shop/host", "shop/mail"])
-def test_an_apply_is_not_taken_for_a_move(cloudctl, world, settings, monkeypatch, changed_since):
-    """The new key has the value of a deleted one, but the host changes, too."""
-    pipe_in(monkeypatch, b"threads: 8\nhost: db-new\n")
-    cloudctl("apply", "-", "--prefix", "shop/", "--yes")
-    world.put(changed_since, b"later")
-    planned = cloudctl("undo", "shop/threads", "--dry-run")
-    assert (planned.out, "Hint" in planned.err) == (b"- shop/threads = 8\n", False)
 
 
 @pytest.mark.thorough(but_first=1)
@@ -227,7 +217,7 @@ def test_an_apply_is_not_taken_for_a_move(cloudctl, world, settings, monkeypatch
 def test_a_move_is_recognized_although_another_of_its_keys_has_changed(cloudctl, settings, afterwards):
     cloudctl("move", "shop/", "staging/", "--overwrite", "--yes")
     assert cloudctl(*afterwards.split()).status == 0
-    assert "seems to come from a move" in cloudctl("undo", "staging/mail", "--dry-run").err
+    assert "as a move does" in cloudctl("undo", "staging/mail", "--dry-run").err
 
 
 def test_a_shortened_preview_shows_the_values_that_are_lost(cloudctl, settings, monkeypatch):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.kv.commands import Delete, Edit, Put, Rewrite
+from minicloud.kv.commands import Delete, Edit, Put, Rewrite, Transaction
 from minicloud.kv.history import copy_plans, plans
 from minicloud.kv.store import Store
 from minicloud.node.node import Node
@@ -181,3 +181,49 @@ def test_a_blocked_undo_warns_if_it_could_only_delete(world):
     world.put("d", b"changed")
     refusal = undo(world, f"revision={moved}").json
     assert not refusal["partial_only_deletes"]
+
+
+# The undo of one key of a move
+
+
+@pytest.mark.parametrize("query", ["", "&partial", "&dry_run"])
+@pytest.mark.parametrize("key", ["b/new", "b/other", "b/same"])
+def test_the_undo_of_only_a_new_name_is_refused(world, key, query):
+    revision = copy(world, "a/", "b/", "mode=overwrite&move").json["revision"]
+    moved = state(world)
+    refused = undo(world, f"key={key}{query}")
+    assert (refused.problem, state(world)) == ("conflict", moved)
+    assert f"undo --revision {revision}'" in refused.json["detail"]
+
+
+@pytest.mark.parametrize("afterwards", [Put("c", b"1"), Put("a/new", b"other"), Delete("a.x")])
+def test_a_rename_by_a_transaction_is_found_after_other_writes_and_in_steps(world, monkeypatch, afterwards):
+    monkeypatch.setattr("minicloud.kv.history.undo.MAX_SEARCHED", 1)
+    world.apply(Transaction(then=(Put("c", b"1"), Delete("a/new"))), afterwards)
+    assert undo(world, "key=c").problem == "conflict"
+
+
+def test_a_moment_or_the_old_name_takes_back_one_key_of_a_move(world):
+    revision = copy(world, "a/", "b/", "mode=overwrite&move").json["revision"]
+    assert counts(undo(world, f"key=b/new&at={revision - 1}")) == (0, 1)
+    assert counts(undo(world, "key=a/other")) == (1, 0)
+
+
+def test_a_change_after_a_move_is_taken_back(world):
+    copy(world, "a/new", "c", "move")
+    world.put("c", b"changed")
+    assert (counts(undo(world, "key=c")), world.value("c")) == ((1, 0), b"1")
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        [Transaction(then=(Put("c", b"1"), Delete("a/other")))],
+        [Transaction(then=(Put("c", b"1"), Put("a/new", b"other")))],
+        [Delete("a/new"), Transaction(then=(Put("c", b"1"), Put("d", b"1")))],
+    ],
+    ids=["deletes another value", "replaces the same value", "deleted by another revision"],
+)
+def test_a_key_of_a_revision_that_is_no_move_is_taken_back(world, commands):
+    world.apply(*commands)
+    assert counts(undo(world, "key=c")) == (0, 1)

@@ -71,3 +71,14 @@ def test_a_value_is_not_recent_because_a_node_has_learned_of_it_late(world):
     for _ in range(5):
         assert status(world, f"?from={start}") == 410
         world.pass_time(1)
+
+
+def test_a_restarted_node_says_that_it_counts_earlier_changes_as_old(world):
+    start = world.revision()
+    world.apply(Put("a", b"secret"), Delete("a"))
+    world.cluster.restart(world.id_of("follower"))
+    settle(world.cluster)
+    restarted = RealWorld(world.cluster, auth_token=TOKEN, auth_reads=False)
+    response = restarted.begin("GET", f"/watch?from={start}", node=world.id_of("follower"))
+    assert response.problem == "compacted"
+    assert "over a minute ago, or before this node started" in response.json["detail"]
