@@ -224,8 +224,8 @@ class Program:
         refusal = call.error.__cause__
         if not (isinstance(call.error, OutcomeUnknown) and isinstance(refusal, ErrorResponse)):
             return False
-        if refusal.problem.status == 401:  # The call has used a revoked token.
-            return Unauthorized in refusals
+        if refusal.problem.status == 401 or refusal.problem.document.get("token_edited"):
+            return Unauthorized in refusals  # The token was revoked, or has lost a right.
         code = refusal.problem.code
         if code == "store_full":  # A full disk may also refuse the empty transaction that makes a refusal final.
             return self._may_be_full
