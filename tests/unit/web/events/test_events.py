@@ -7,6 +7,7 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from minicloud.http.limits import DRAIN_LIMIT_BYTES, STALL_TIMEOUT_S, STOP_LINGER_S, TIMEOUTS_S, Phase
+from minicloud.web.events.overview import Overview
 from minicloud.web.limits import MAX_STREAMS
 from tests.support.memory_http import encode_request
 from tests.unit.web.event_stage import EventClient, EventCluster, split_events
@@ -470,3 +471,16 @@ def test_no_timer_remains_after_the_end():
         page.connection.disconnect()
     stage.pass_time(STOP_LINGER_S + 3.0)
     assert [call for call in stage.clock.getDelayedCalls() if "HTTPConnectionPool" not in str(call)] == []
+
+
+def test_without_a_client_the_members_are_judged_only_after_a_change(monkeypatch):
+    cluster = EventCluster()
+    cluster.pass_time(1.0)
+    judged = []
+    check = Overview.check
+    monkeypatch.setattr(Overview, "check", lambda overview: judged.append(overview) or check(overview))
+    cluster.pass_time(1.0)
+    assert not judged
+    cluster.cluster.leader = cluster.cluster.configuration.get("node2")
+    cluster.pass_time(1.0)
+    assert len(judged) == len(set(judged)) == 3
