@@ -1,6 +1,7 @@
 """Notices when this node has stalled, and works out where the time went.
 
-A *stall* is a gap between two ticks of at least half the shortest election timeout.
+A *stall* is a gap between two ticks of at least half the shortest election timeout. The time in
+which an idle node meant to rest is no part of that gap.
 """
 
 from __future__ import annotations
@@ -50,7 +51,14 @@ class Stall:
 
 
 class Stalls:
-    def __init__(self, election_timeout_s: float, meters: TimeMeters, now: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        election_timeout_s: float,
+        meters: TimeMeters,
+        now: Callable[[], float],
+        rest_ends_s: Callable[[], float] = lambda: -math.inf,
+    ) -> None:
+        self._rest_ends_s = rest_ends_s
         self._shortest_s = election_timeout_s / 2
         self._meters = meters
         self._now = now
@@ -66,6 +74,10 @@ class Stalls:
         disk_s = self._meters.disk_s()
         busy_s = self._meters.busy_s()
         length_s = now_s - self._checked_s
+        if length_s >= self._shortest_s:
+            # A request may have begun to stall the node in the middle of a rest.
+            unused_s = length_s - (disk_s - self._disk_s) - (busy_s - self._busy_s)
+            length_s -= max(0.0, min(self._rest_ends_s() - self._checked_s, unused_s))
         if length_s >= self._shortest_s:
             kind = _kind_of(length_s, disk_s - self._disk_s, busy_s - self._busy_s)
             self._record(Stall(kind, round(length_s * 1000), now_s))

@@ -128,6 +128,10 @@ class Expiry:
         left_s = self._left_s(store, record, self._began_s(record, self._timers.get(key)))
         return min(max(0.0, left_s), record.ttl_ms / 1000)
 
+    def has_backlog(self, store: Store) -> bool:
+        """Return whether some timers are left for the next tick to set."""
+        return bool(store.ttl_changes or self._priority_changes or self._outdated)
+
     def tick(self, store: Store) -> None:
         """Propose to remove expired keys and old outcomes, or a checkpoint, if one is due."""
         has_ttls = bool(store.ttl_changes or self._priority_changes or self._timers.count)

@@ -54,3 +54,17 @@ def test_only_the_last_nine_syncs_of_the_last_minute_are_reported():
     assert syncs.lengths_ms() == list(range(4, 13))
     clock.advance(58.5)
     assert syncs.lengths_ms() == [11, 12]
+
+
+@pytest.mark.parametrize(
+    ("gap_s", "busy_s", "lengths_ms"),
+    [(0.28, 0.0, []), (0.54, 0.0, [500]), (0.52, 0.5, [500]), (0.5, 0.5, [500])],
+)
+def test_a_rest_is_no_part_of_a_stall(gap_s, busy_s, lengths_ms):
+    clock, busy = Clock(), Clock()
+    stalls = Stalls(0.5, TimeMeters(busy_s=busy.seconds), clock.seconds, rest_ends_s=lambda: 0.04)
+    stalls.check()
+    clock.advance(gap_s)
+    busy.advance(busy_s)
+    stalls.check()
+    assert [stall.length_ms for stall in stalls.documents()] == lengths_ms
