@@ -13,7 +13,7 @@ from minicloud.kv.records import ExtraRecord, Record
 from minicloud.node.node import Node
 from minicloud.web.request import value_too_large
 from minicloud.web.session_ids import lease_id
-from minicloud.wire import commands as wire
+from minicloud.wire import field_checks
 from minicloud.wire.errors import WireError
 
 VALUE_TYPE = b"application/octet-stream"
@@ -150,7 +150,7 @@ def write_document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocu
 
 def check_key(key: str) -> None:
     try:
-        wire.check_key(key)
+        field_checks.check_key(key)
     except WireError as error:
         raise Code.BAD_BODY(str(error)) from None
 

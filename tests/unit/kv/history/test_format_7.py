@@ -27,7 +27,7 @@ from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DroppedRepeats
 from minicloud.kv.outcomes import PutManyDone
 from minicloud.wire import handshake
-from minicloud.wire.commands import check_command, format_of
+from minicloud.wire.commands import check_command
 from minicloud.wire.errors import WireError
 from tests.sim.history_model import listing_at
 from tests.support.stores import state_of
@@ -209,6 +209,5 @@ def test_a_stamp_with_an_unknown_format_is_refused(format):
 def test_a_batch_of_an_import_is_applied_once():
     store = new_store()
     command = IdempotentRequest("id", b"", PutMany((("a", b"1", 0),)))
-    assert format_of(command) == commands.REPEATS_FORMAT
     first = run(store, command)
     assert run(reloaded(store), command) == first == PutManyDone(store.revision, 1)

@@ -30,9 +30,8 @@ from minicloud.kv.history.revision_keys import keys_of_revisions
 from minicloud.kv.outcomes import Conflict, RewriteDone, TooMany
 from minicloud.kv.store import Store
 from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
-from minicloud.wire.commands import check_command, check_size, format_of
+from minicloud.wire.commands import check_command, check_size
 from minicloud.wire.errors import WireError
-from minicloud.wire.handshake import HISTORY_FORMAT
 from minicloud.wire.limits import MAX_LINE_BYTES
 from tests.sim.history_model import listing_at
 from tests.support.stores import finish, state_of
@@ -245,7 +244,6 @@ def test_the_largest_rewrite_fits_into_an_entry():
     )
     check_command(command)
     check_size(command)
-    assert format_of(command) == HISTORY_FORMAT
 
 
 @pytest.mark.parametrize(

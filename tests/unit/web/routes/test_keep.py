@@ -4,10 +4,6 @@ import json
 
 import pytest
 
-from minicloud.kv.commands import IdempotentRequest, Put, Transaction
-from minicloud.wire.commands import format_of
-from minicloud.wire.handshake import HISTORY_FORMAT
-
 pytestmark = pytest.mark.own_cluster
 
 FLAGS = 2**64 - 1
@@ -84,10 +80,3 @@ def test_keeping_only_the_flags_creates_a_missing_key(world):
 @pytest.mark.parametrize("query", ["keep=all&ttl=1s", "keep=all&lease=5", "keep=ttl", "keep"])
 def test_a_contradiction_or_an_unknown_word_is_refused(world, query):
     assert world.ask("PUT", f"/kv/k?{query}", body=b"new").json["code"] == "bad_parameter"
-
-
-def test_older_members_never_get_such_a_command():
-    put = Put("k", b"v", keep="flags")
-    assert {format_of(each) for each in (put, IdempotentRequest("a", b"", put), Transaction((), (put,)))} == {
-        HISTORY_FORMAT
-    }
