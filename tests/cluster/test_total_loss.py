@@ -94,7 +94,7 @@ def test_applications_go_on_untouched_and_old_nodes_do_not_disturb_the_new_clust
         operator.cloudctl("history-rule", "set", "shop/run/", "--versions", "0", "--yes")
         shop = operator.new_client_folder("shop", "--prefix", "shop/run/", "--read-prefix", "shared/")
         operator.new_client_folder("nightly", "--backup")
-        operator.cloudctl("backup", "--all", "backup.ndjson", client="nightly")
+        operator.cloudctl("backup", "backup.ndjson", client="nightly")
 
         monkeypatch.setenv("MINICLOUD_CLIENT", str(shop))
         with Client.from_env() as kv, kv.mirror("shared/") as mirror, states_of(mirror) as states:
@@ -137,4 +137,4 @@ def test_applications_go_on_untouched_and_old_nodes_do_not_disturb_the_new_clust
         wait_for(lambda: "has another cluster_secret" in operator.log_of("old-node3"), "its join is refused")
         operator.start("new-node3")
         wait_for(operator.has_three_voters, "the successor is back")
-        operator.cloudctl("backup", "--all", "backup.ndjson", client="nightly")
+        operator.cloudctl("backup", "backup.ndjson", client="nightly")

@@ -28,14 +28,14 @@ POLL_S = 0.1  # The pause between two looks at a history that is still shrinking
 class _Usage(NamedTuple):
     used_bytes: int
     limit_bytes: int
-    overflow_revision: int | None  # None if the node is too old to report it.
+    overflow_revision: int
 
     @property
     def is_shrinking(self) -> bool:
         return self.used_bytes > self.limit_bytes
 
     def has_overflowed_since(self, revision: int) -> bool:
-        return self.is_shrinking or (self.overflow_revision or 0) >= revision
+        return self.is_shrinking or self.overflow_revision >= revision
 
 
 def explain_undo(ctl: Invocation, revisions: Sequence[int], *, has_warned_of_rules: bool = False) -> None:
@@ -93,7 +93,7 @@ def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
     while status := requests.result(node_status(ctl.session.router, ctl.options.timeout_s)):
         if not status.get("max_history_bytes"):
             return None
-        overflow_revision = status.get("history_overflow_revision")
+        overflow_revision = status.get("history_overflow_revision", 0)
         usage = _Usage(status.get("history_bytes", 0), status["max_history_bytes"], overflow_revision)
         if status.get("revision", revision) >= revision and not usage.is_shrinking:
             break

@@ -49,7 +49,6 @@ from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.web.tokens.grants import check_new_prefixes, check_prefixes, edited_grant
 from minicloud.web.writing.proposing import catch_up_as_leader, on_leader
-from minicloud.wire.handshake import ROTATION_FORMAT
 
 # How long the response to an edit may wait for the followers. It normally waits one round trip.
 _SETTLE_TIMEOUT_S = 0.5
@@ -178,31 +177,11 @@ def _granted_grace_ms(site: Site, token: Token, asked_ms: int) -> int:
 async def _current(site: Site, request: KvRequest[Any]) -> Token:
     """Return the token in the path, as the leader has it. Raises NotLeader on another node."""
     name = name_in_path(request)
-    if site.node.cluster_format < ROTATION_FORMAT:
-        # An older leader would not know this route, so each node refuses by itself.
-        await confirmed(site.node, request.options.timeout_s)
-        _check_format(site)
     await catch_up_as_leader(site, request.options.timeout_s)
     token = site.node.store.tokens.get(name)
     if token is None:
         raise not_found()
     return token
-
-
-def _check_format(site: Site) -> None:
-    if site.node.cluster_format >= ROTATION_FORMAT:
-        return
-    obstacles = [
-        f"{node_id} is down" if newest is None else f"{node_id} runs an older version"
-        for node_id, newest in site.node.formats_of_others().items()
-        if newest is None or newest < ROTATION_FORMAT
-    ]
-    if not obstacles:
-        raise Code.NOT_CAUGHT_UP("The cluster is about to finish its upgrade; try again.")
-    raise Code.UPGRADE_NEEDED(
-        f"Tokens can be edited and rotated once all members have run 0.21 or later together, but "
-        f"{', and '.join(obstacles)}. Nothing was changed."
-    )
 
 
 async def _change(site: Site, request: KvRequest[Any], token: Token, command: Command) -> bool:

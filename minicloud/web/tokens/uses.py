@@ -29,7 +29,6 @@ from minicloud.raft.configuration import Member
 from minicloud.web.middleware.access import MEMBER_PROOF, AccessControl
 from minicloud.web.request import KvRequest
 from minicloud.web.route_config import WebSettings
-from minicloud.wire.handshake import ROTATION_FORMAT
 
 USES_PATH = "/raft/token-uses"
 
@@ -107,11 +106,7 @@ class TokenUses:
         own = self._document()
         answers = await gatherResults([Deferred.fromCoroutine(self._exchange(each, own)) for each in others])
         self._save_if_due()  # A restart should not forget a first use that a list has shown.
-        gaps = [
-            f"{member.node_id} is down, or runs an older version"
-            for member, answer in zip(others, answers, strict=True)
-            if answer is None
-        ]
+        gaps = [f"{member.node_id} is down" for member, answer in zip(others, answers, strict=True) if answer is None]
         if not all(each.counts_reads for each in (own, *answers) if each is not None):
             gaps.append("reads need no token, because auth_reads is off")
         return gaps
@@ -159,8 +154,7 @@ class TokenUses:
 
     def _save_if_due(self) -> None:
         node = self._node
-        is_ready = self._ticks.is_running and node.cluster_format >= ROTATION_FORMAT and not node.is_behind
-        if not is_ready or self._now() < self._next_save_s:
+        if not self._ticks.is_running or node.is_behind or self._now() < self._next_save_s:
             return
         unsaved = [token for token in node.store.tokens if self._is_unsaved(token)]
         if node.leader_id == node.node_id:

@@ -26,7 +26,7 @@ from minicloud.node.settings import HISTORY_SHARE
 from minicloud.node.snapshots import clean_ups, log_retention
 from minicloud.raft.messages import AppendEntries, InstallSnapshot
 from minicloud.storage.fs.files import names_in
-from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT
+from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT
 from tests.sim.stage import Traffic, ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
 
 SECRET = b"the password of the database!!"
@@ -102,7 +102,7 @@ def test_writes_of_one_batch_keep_their_own_attributions():
 
 
 def test_an_upgraded_cluster_keeps_no_history_until_a_rule_is_set():
-    world = world_of(all_operations=True, founding_format=LEASES_FORMAT)
+    world = world_of(all_operations=True, founding_format=HISTORY_FORMAT - 1)
     leader = elect(world, "n1")
     lost = propose(world, Put("k", b"1")).revision
     propose(world, Put("k", b"2"))

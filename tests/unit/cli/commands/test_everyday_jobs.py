@@ -154,7 +154,7 @@ def test_a_node_without_the_flag_must_be_upgraded(cloudctl, network, monkeypatch
     pipe_in(monkeypatch, b"k=1")
     done = cloudctl(*command.split())
     assert (done.status, len(network.seen)) == (1, 1 + has_new_follower)
-    assert "needs a newer version of minicloud" in done.err and "Hint: upgrade all members" in done.err
+    assert f"unknown parameter {flag!r}" in done.err and "Hint: upgrade all members" in done.err
 
 
 @pytest.mark.parametrize("command", ["copy shop/ new/", "move shop/ new/", "apply - --prefix new/"])

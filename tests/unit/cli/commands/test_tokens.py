@@ -96,17 +96,6 @@ def test_rights_that_would_not_be_as_meant_are_refused_or_named(cluster: StandIn
     assert "could still write 'shop/config/'" in covered.err
 
 
-@pytest.mark.parametrize("words", [("--replaces", "old"), ("--read-write", "--replaces", "old")])
-def test_a_replacement_is_refused_with_the_new_commands(cloudctl: Cloudctl, words: tuple[str, ...]) -> None:
-    refused = cloudctl("token", "create", "new", *words)
-    assert (refused.status, "token rotate" in refused.err, "token edit" in refused.err) == (2, True, True)
-
-
-def test_the_client_refuses_a_replacement_with_the_new_methods(network: Network) -> None:
-    with pytest.raises(TypeError, match=r"rotate_token.*edit_token"):
-        network.result(network.client(SERVER).create_token("new", replaces="old"))
-
-
 def test_a_token_for_one_lock_is_told_what_to_add(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
     create = ("token", "create", "nightly", "--prefix", "jobs/nightly")
     advice = cloudctl(*create).err

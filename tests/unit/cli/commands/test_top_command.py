@@ -94,7 +94,6 @@ def test_members_that_have_not_counted_are_named(network, cloudctl):
     idle, old, down, frozen, moved = done.err.splitlines()
     assert (done.status, idle) == (exits.OK, "No requests on n1 within 1 s.")
     assert "on old were not counted" in old
-    assert "needs a newer version of minicloud" in old
     assert "on down were not counted" in down
     assert "on frozen were not counted" in frozen
     assert "on moved were not counted: node n1 responds" in moved

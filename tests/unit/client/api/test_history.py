@@ -5,7 +5,7 @@ import pytest
 from minicloud.client import Conflict, ErrorResponse, LeftOutKey, NotFound, NotKept
 from minicloud.web.route_config import WebSettings
 from tests.sim.stage import leader_of
-from tests.support.scripted_servers import Network, problem
+from tests.support.scripted_servers import Network
 from tests.support.servers import make_server
 from tests.support.world import new_cluster
 
@@ -91,16 +91,6 @@ def test_what_was_forgotten_is_reported_and_not_kept(network, real):
         page.versions[0].revision,
         page.versions[0].time,
     )
-
-
-def test_an_older_leader_is_named_instead_of_the_follower_that_has_forwarded_to_it(network):
-    def forward(request):
-        request.setHeader("Minicloud-Forwarded-To", "http://leader:1")
-        return problem(400, "bad_parameter", unknown_parameter="partial")(request)
-
-    network.serve("a:1", always=forward)
-    with pytest.raises(ErrorResponse, match="than http://leader:1 runs"):
-        network.result(network.client("a:1").undo(revision=7, partial=True))
 
 
 @pytest.mark.parametrize(

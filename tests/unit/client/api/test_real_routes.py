@@ -14,6 +14,7 @@ from minicloud.client import (
     Unavailable,
 )
 from minicloud.client.requests import ClientRequest
+from minicloud.client.responses import succeed_or_raise
 from minicloud.node import errors
 from tests.support.scripted_servers import problem
 
@@ -136,23 +137,18 @@ def test_without_a_leader_nothing_is_written(network, cluster) -> None:
     assert cluster.records == {}
 
 
-def test_a_node_that_lacks_a_parameter_is_told_by_a_field_and_not_by_its_words(network, cluster):
-    request = ClientRequest("GET", "/kv/k?later=1")
-    with pytest.raises(ErrorResponse, match="needs a newer version of minicloud") as caught:
-        network.result(network.client(cluster.members[0].http_addr)._send(request))
+def test_a_node_names_the_parameter_that_it_lacks(network, cluster):
+    response = network.result(network.client(cluster.members[0].http_addr)._send(ClientRequest("GET", "/kv/k?later=1")))
+    with pytest.raises(ErrorResponse, match="unknown parameter 'later'") as caught:
+        succeed_or_raise(response)
     assert caught.value.problem.document["unknown_parameter"] == "later"
-    network.serve("a:1", problem(400, "bad_parameter", "other words", unknown_parameter="later"))
-    with pytest.raises(ErrorResponse, match="needs a newer version of minicloud"):
-        network.result(network.client("a:1")._send(request))
 
 
-def test_the_refused_parameter_is_named(network):
-    network.serve("a:1", problem(400, "bad_parameter", "other words", unknown_parameter="later"))
+def test_an_unknown_path_is_not_taken_for_a_missing_key(network):
+    network.serve("a:1", problem(404, "unknown_path"))
     with pytest.raises(ErrorResponse) as caught:
-        network.result(network.client("a:1")._send(ClientRequest("GET", "/kv/k?later=1")))
-    assert str(caught.value) == (
-        "This needs a newer version of minicloud than http://a:1 runs. It does not know the parameter `later`."
-    )
+        network.result(network.client("a:1").get("k", default=None))
+    assert not isinstance(caught.value, NotFound)
 
 
 def test_a_client_with_a_token_has_only_its_first_write_forwarded(network, make_cluster) -> None:

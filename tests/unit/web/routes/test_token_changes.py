@@ -9,12 +9,9 @@ from minicloud.common.durations import parse_seconds
 from minicloud.http.limits import CHECK_INTERVAL_S
 from minicloud.kv.commands import Put
 from minicloud.kv.tokens import MAX_EARLIER_SECRETS
-from minicloud.wire.handshake import FORMAT
-from tests.sim.formats import world_in_upgrade
-from tests.sim.stage import elect, settle
+from tests.sim.stage import settle
 from tests.support.memory_http import encode_request
-from tests.support.world import RealWorld
-from tests.unit.web.credentials import BEARER, JSON, TOKEN, edit, listed, new_token, record_uses, rotate
+from tests.unit.web.credentials import BEARER, JSON, TOKEN, edit, listed, new_token, rotate
 from tests.unit.web.watchers import Watcher
 
 pytestmark = pytest.mark.medium(but_first=1)
@@ -227,29 +224,3 @@ def test_the_leader_logs_each_change_without_a_secret(world, logged):
     assert "edited the token 'app' (now read and write, 'a/' and 'b/', only reads 'r/')" in lines
     assert "rotated the token 'app' (grace 3600s, ttl none)" in lines
     assert new["Authorization"].split()[1] not in lines
-
-
-@pytest.mark.parametrize("obstacle", ["n3 runs an older version", "n3 is down"])
-def test_until_the_last_member_is_upgraded_the_refusal_names_it(monkeypatch, obstacle):
-    cluster = world_in_upgrade(monkeypatch, "n3")
-    elect(cluster, "n1")
-    world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
-    record_uses(world)
-    if obstacle == "n3 is down":
-        cluster.kill("n3")
-    app = new_token(world, "app", read_only=True, prefixes=["a/"])
-    assert rights_of(world, app) == "a"
-    world.pass_time(2)
-    assert [listed(world)["app"][field] for field in ("created", "known_since")] == [None, None]
-    for node in ("n1", "n2"):
-        rotation = world.ask("POST", "/tokens/app", BEARER | JSON, b'{"grace":0}', node=node)
-        for refused in (rotation, edit(world, "app", node, **STOP)):
-            assert (refused.problem, obstacle in refused.json["detail"]) == ("upgrade_needed", True)
-
-    cluster.machines["n3"].format = FORMAT
-    cluster.restart("n3")
-    world.wait_for(lambda: world.node().store.tokens.get("app").known_since_ms, "uses are recorded")
-    settle(cluster)
-    assert world.node().store.tokens.get("app").used_ms
-    assert edit(world, "app", **RESUME).code == 400, "the token may have been created with read prefixes"
-    assert rights_of(world, rotate(world, "app", 0)) == "a"

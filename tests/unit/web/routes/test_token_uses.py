@@ -71,7 +71,7 @@ def test_no_token_is_called_unused_while_a_member_is_silent(world):
     silent = world.id_of("other")
     del world.network.servers[world.member("other").http_addr]
     app = listed(world)["app"]
-    assert (app["known_since"], app["uncounted"]) == (None, [f"{silent} is down, or runs an older version"])
+    assert (app["known_since"], app["uncounted"]) == (None, [f"{silent} is down"])
 
 
 def test_no_token_is_called_unused_while_reads_are_open(make_world):

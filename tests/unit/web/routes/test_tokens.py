@@ -375,17 +375,6 @@ def test_a_token_gets_no_rights_by_accident(world):
         {"prefixes": [], "backup": True},
     ):
         assert create(world, **body).problem == "bad_body", body
-    assert "upgrade" in create(world, prefixes=[]).json["detail"], "cloudctl 0.19 sends that for all keys"
-
-
-@pytest.mark.parametrize("fields", [{"replaces": "old", "read_write": False}, {"read_write": True}])
-def test_a_replacement_is_refused_with_the_new_commands(make_scripted, fields):
-    refused = create(make_scripted(auth_token=TOKEN), **fields).json
-    assert (refused["code"], "token rotate" in refused["detail"], "token edit" in refused["detail"]) == (
-        "bad_body",
-        True,
-        True,
-    )
 
 
 def test_while_reads_are_open_by_default_a_token_gets_no_new_prefix(make_world):
