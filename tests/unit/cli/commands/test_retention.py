@@ -103,6 +103,7 @@ def test_forget_says_what_it_has_removed_and_what_is_left(cloudctl, world):
     assert done.err.startswith("Removed: 1 earlier version and 0 notes.\n") and "'gone'" not in done.err
     mistyped = cloudctl("forget", "secret/db")
     assert b"forgotten" not in mistyped.out and "Warning: nothing was removed" in mistyped.err
+    assert "Copies may survive" in done.err and "Copies may survive" not in mistyped.err
     assert "cloudctl forget --prefix secrets/" in cloudctl("forget", "secrets/").err
     assert "Warning: 'current' still has a current value" in cloudctl("forget", "current").err
     assert json.loads(cloudctl("forget", "--prefix", "secrets/", "-o", "json").out)["removed_versions"] == 1

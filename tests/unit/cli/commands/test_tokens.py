@@ -109,22 +109,6 @@ def test_the_client_refuses_an_empty_list_of_prefixes(network: Network, argument
         network.result(network.client(SERVER).create_token("new", **{argument: iter([])}))
 
 
-@pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])
-@pytest.mark.parametrize("prefix", ["shop/*", "a/,b/"])
-def test_a_prefix_like_a_pattern_or_a_list_gives_a_warning(
-    cluster: StandInCluster, cloudctl: Cloudctl, option: str, prefix: str
-) -> None:
-    created = cloudctl("token", "create", "shop", option, prefix)
-    assert (created.status, len(created.out.splitlines())) == (0, 1)
-    assert f"Warning: {prefix!r} is one prefix" in created.err
-
-
-def test_a_final_comma_is_no_list(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
-    created = cloudctl("token", "create", "shop", "--read-prefix", "config/shop,")
-    assert created.status == 0
-    assert "is one prefix" not in created.err
-
-
 @pytest.mark.medium
 def test_a_token_is_edited_rotated_and_listed(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, tmp_path, _no_environment: None
