@@ -38,7 +38,7 @@ _REFERENCE = re.compile(r"\$\{(?P<name>[^}:]*+)(?::-(?P<default>[^}]*+))?(?P<end
 
 def assignments(text: str) -> Iterator[Assignment]:
     """Yield each assignment. Raises BadInput, whose message never contains a value."""
-    variables = Variables()
+    variables = Variables(empty_is_set=True)
     without_value = set[str]()
     previous = ""
     position = 0

@@ -14,6 +14,8 @@ from itertools import filterfalse, islice
 
 import yaml
 
+from minicloud.parsing import libyaml
+
 _MAX_YAML_DEPTH = 1000  # Counting stops at this depth, because libyaml gets slow there. The parser refuses such a text.
 
 # Each pattern captures the characters that announce a value. It also matches strings and comments,
@@ -77,7 +79,7 @@ def _yaml_values(text: str) -> Iterator[yaml.Event]:
     """Yield an event for each value, but not for the names in a mapping."""
     expected = ["item"]  # What comes next in each open list or mapping.
     following = {"item": "item", "name": "value", "value": "name"}
-    for event in yaml.parse(text, yaml.CSafeLoader):
+    for event in yaml.parse(text, libyaml.CSafeLoader):
         if isinstance(event, yaml.CollectionEndEvent):
             expected.pop()
         elif isinstance(event, yaml.NodeEvent):
@@ -95,7 +97,7 @@ def yaml_setting_lengths(text: str, document: int, prefix: str) -> Iterator[int]
 
     ``document`` counts the non-empty documents from 1. The result ends early at a syntax error.
     """
-    events = yaml.parse(text, yaml.CSafeLoader)
+    events = yaml.parse(text, libyaml.CSafeLoader)
     nodes = (event for event in events if isinstance(event, yaml.NodeEvent | yaml.CollectionEndEvent))
     with suppress(yaml.YAMLError, ValueError, OverflowError, RecursionError):
         for number, root in enumerate(filterfalse(_is_empty, nodes), 1):

@@ -7,6 +7,8 @@ from contextlib import suppress
 
 import yaml
 
+from minicloud.parsing import libyaml
+
 _IDLE_TAB = re.compile(r"^( *+)\t(?=[ \t]*+(?:#|$))", re.MULTILINE)
 
 
@@ -17,7 +19,7 @@ def without_idle_tabs(text: str) -> str:
     pieces = []
     position = 0
     with suppress(yaml.YAMLError):  # The caller's parser reports the error.
-        for event in yaml.parse(changed, yaml.CSafeLoader):
+        for event in yaml.parse(changed, libyaml.CSafeLoader):
             if isinstance(event, yaml.ScalarEvent) and event.style and event.start_mark and event.end_mark:
                 start, end = event.start_mark.index, event.end_mark.index
                 pieces += [changed[position:start], text[start:end]]

@@ -1,6 +1,7 @@
 """Matches the names in a file with a folder's keys, by the variable that ``run`` makes of them.
 
 For example, ``DB_HOST`` and ``db/host`` both give ``DB_HOST``. ``run`` refuses a folder with both.
+It ignores the keys that expire, so only permanent keys count here.
 """
 
 from __future__ import annotations
@@ -73,13 +74,13 @@ class TargetFolder:
                     raise click.ClickException(
                         f"{new_keys[0]!r} would be added beside {key!r}. Both give the variable {variable}, "
                         f"so 'cloudctl run' would fail. To change that key, {merge}call it "
-                        f"{key.removeprefix(self._prefix)!r} in the file. To have both keys, use 'cloudctl put'. "
-                        "Nothing was written."
+                        f"{key.removeprefix(self._prefix)!r} in the file. "
+                        "To have both keys, use 'cloudctl import --raw'. Nothing was written."
                     )
             if are_variables and len(new_keys) > 1:
                 raise click.ClickException(
                     f"{named_keys(new_keys)} all give the variable {variable}, so 'cloudctl run' would fail. "
-                    "Keep one of them in the file. To have more, use 'cloudctl put'. Nothing was written."
+                    "Keep one of them in the file. To have more, use 'cloudctl import --raw'. Nothing was written."
                 )
 
     def check_import(self, *, are_variables: bool) -> None:
@@ -119,7 +120,7 @@ class TargetFolder:
     def _keys_by_kept_name(self) -> dict[str, str]:
         # Map the variables of ``run --keep-names`` to their keys, such as ``Db__Host`` to
         # ``shop/Db/Host``. Leave out a variable that several keys give.
-        groups = keys_by_variable(self._prefix, self._permanent_keys(), keeps_names=True)
+        groups = keys_by_variable(self._prefix, self._similar, keeps_names=True)
         return {name: keys[0] for name, keys in groups.items() if len(keys) == 1}
 
     def _possible_lists(self, variables: Collection[str], *, keeps_names: bool) -> Iterator[tuple[str, str]]:
@@ -127,7 +128,7 @@ class TargetFolder:
         # item. For ``RULES_0_PATH``, that is the setting ``RULES``.
         if not variables:
             return
-        existing = keys_by_variable(self._prefix, self._permanent_keys(), keeps_names=keeps_names)
+        existing = keys_by_variable(self._prefix, self._similar, keeps_names=keeps_names)
         for variable in variables:
             for index in _INDEX.finditer(variable):
                 before = variable[: index.start()]
@@ -141,9 +142,6 @@ class TargetFolder:
         found = wait(self._client.get(key, None))
         return b"" if found is None else found.value
 
-    def _permanent_keys(self) -> list[str]:
-        return [key for key, item in self._similar.items() if item.expires_in_s is None and not item.lease]
-
     @cached_property
     def _existing(self) -> dict[str, list[str]]:
         """The existing keys for each of the file's variables."""
@@ -153,8 +151,8 @@ class TargetFolder:
 
     @cached_property
     def _similar(self) -> dict[str, Item]:
-        # The existing keys that have the stem of a name in the file. No other key can matter, so no
-        # other is kept in memory. Empty if the token may not list the folder.
+        # The permanent keys that have the stem of a name in the file. No other key can matter, so
+        # no other is kept in memory. Empty if the token may not list the folder.
         from minicloud.client import ErrorResponse
 
         stems = set(map(_stem, self._names))
@@ -162,7 +160,8 @@ class TargetFolder:
         try:
             for page in each(self._client.pages(self._prefix, keys_only=True)):
                 for item in page.items:
-                    if _stem(item.key.removeprefix(self._prefix)) in stems:
+                    is_permanent = item.expires_in_s is None and not item.lease
+                    if is_permanent and _stem(item.key.removeprefix(self._prefix)) in stems:
                         found[item.key] = item
         except ErrorResponse as error:
             # A token may have the right to the file's keys, but not to the whole folder.

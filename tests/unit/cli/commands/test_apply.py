@@ -133,6 +133,33 @@ def test_a_merge_adds_no_second_key_for_a_variable(cloudctl, world, monkeypatch)
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("command", [("import",), ("apply", "--merge", "--yes")])
+def test_a_key_that_expires_is_no_second_spelling(cloudctl, world, monkeypatch, command):
+    world.put("shop/deploy?ttl=1h", b"holder")
+    pipe_in(monkeypatch, b"DEPLOY=blue\n")
+    assert cloudctl(*command, "-", "--prefix", "shop/").status == 0
+    assert stored(cloudctl, "shop/") == {"DEPLOY": "blue", "deploy": "holder"}
+
+
+def test_an_import_makes_no_second_spelling_permanent(cloudctl, world, monkeypatch):
+    fill_shop(world, "db/host")
+    world.put("shop/DB_HOST?ttl=1h", b"new")
+    pipe_in(monkeypatch, b"DB_HOST=new\n")
+    assert "would be added beside" in cloudctl("import", "-", "--prefix", "shop/").err
+
+
+@pytest.mark.parametrize(("text", "added"), [(b"ann-lee: 1\n", {"ann-lee"}), (b"bob=1\nBOB=1\n", {"bob", "BOB"})])
+def test_a_raw_import_adds_a_second_spelling_and_lists_nothing(cloudctl, world, monkeypatch, text, added):
+    fill_shop(world, "ann.lee")
+    pipe_in(monkeypatch, text)
+    refused = cloudctl("import", "-", "--prefix", "shop/")
+    assert (refused.status, "--raw" in refused.err) == (1, True)
+    pipe_in(monkeypatch, text)
+    monkeypatch.setattr(TwistedClient, "pages", None)
+    assert cloudctl("import", "-", "--prefix", "shop/", "--raw").status == 0
+    assert stored(cloudctl, "shop/").keys() == {"ann.lee", *added}
+
+
 def test_a_token_that_cannot_list_the_folder_can_merge_its_own_keys(cloudctl, network, monkeypatch):
     world = simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
     token = cloudctl("token", "create", "db", "--prefix", "shop/db/").out.decode().strip()

@@ -50,6 +50,21 @@ def test_our_environment_gives_no_value_and_is_not_overruled(
     assert "plum" not in str(raised.value)
 
 
+@pytest.mark.parametrize("chosen", [None, "env", "dotenv"])
+def test_a_default_is_taken_if_our_environment_does_not_contradict_it(
+    monkeypatch: pytest.MonkeyPatch, chosen: str | None
+) -> None:
+    monkeypatch.setattr("os.environ", {"TZ": "UTC", "EMPTY": ""})
+    assert read("A=${TZ:-UTC}\nB=${EMPTY:-}", chosen=chosen) == {"A": "UTC", "B": ""}
+    with pytest.raises(BadInput, match="the environment sets TZ"):
+        read("A=${TZ:-}", chosen=chosen)
+    if chosen == "dotenv":
+        with pytest.raises(BadInput, match="the environment sets EMPTY"):
+            read("A=${EMPTY:-1}", chosen=chosen)
+    else:
+        assert read("A=${EMPTY:-1}", chosen=chosen) == {"A": "1"}
+
+
 DOTENV_NAMES = ["A=", "B = ", "export C=", "'D E'=", "\tf:g=\xa0", "export =", "# A=", "H", "Z\nI=", "A\nJ="]
 DOTENV_PIECES = [
     *"xé \t\xa0\n#$'\"\\{}:=`",
