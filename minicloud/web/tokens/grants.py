@@ -68,6 +68,11 @@ def edited_grant(
             raise Code.BAD_BODY(f"The token {token.name!r} has no prefix {prefix!r}. It is for {has}.")
     if not held:
         return _edited_for_all_keys(token, has_additions=bool(added or added_to_read), read_only=read_only)
+    if added and token.read_only and read_only is None:
+        raise Code.BAD_BODY(
+            f"The token {token.name!r} is read-only, so nothing was changed. Say whether it stays so: add --read-only "
+            "or --read-write (read_only in Python and over HTTP)."
+        )
     kept = [prefix for prefix in held if prefix not in removed]
     writable = [prefix for prefix in kept if prefix in token.prefixes and not token.read_only] + [*added]
     paused = [held[position] for position in token.paused]
@@ -85,7 +90,7 @@ def edited_grant(
         if not writable:
             raise Code.BAD_BODY(
                 f"The token {token.name!r} has only prefixes to read. "
-                "Name those that it may write with --add-prefix (add_prefixes in Python and over HTTP)."
+                "Also name those that it may write, with --add-prefix (add_prefixes in Python and over HTTP)."
             )
     return _grant(writable, [*(prefix for prefix in kept if prefix not in writable), *added_to_read], paused)
 
