@@ -160,3 +160,24 @@ def test_verify_counts_and_checks_the_tokens_even_without_all(cloudctl: Cloudctl
     assert b"1 key and 2 tokens" in cloudctl("restore", file, "--verify").out
     file = backup_with(tmp_path, tokens=[{"name": "shop"}], history_rules=[])
     assert "is damaged at line 1" in cloudctl("restore", file, "--verify").err
+
+
+@pytest.mark.medium
+def test_after_a_restore_the_history_says_that_earlier_versions_are_gone(
+    world: RealWorld, cloudctl: Cloudctl, tmp_path: Path
+) -> None:
+    def gaps(*words: str) -> list[tuple[str, int]]:
+        return [
+            (gap["key"], gap["revision"]) for gap in json.loads(cloudctl("history", *words, "-o", "json").out)["gaps"]
+        ]
+
+    assert "no such change" in cloudctl("history", "--since", "1h").err
+    restored = json.loads(cloudctl("restore", backup_with(tmp_path), "-o", "json").out)["revision"]
+    for words in (["app/a"], ["app/"], ["app/a", "--by", "ann"], ["deleted-earlier"]):
+        said = cloudctl("history", *words, "--since", "365d").err
+        assert "are gone" in said and "no such change" not in said, words
+
+    world.pass_time(5.0)
+    assert cloudctl("put", "app/a", "2").status == cloudctl("put", "app/new", "1").status == 0
+    assert gaps("app/") == gaps("app/a", "--since", "1h") == [("app/a", restored)]
+    assert gaps("app/", "--since", "3s") == gaps("app/", "--since", str(restored)) == []
