@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Literal, TypeAlias
 
-from attrs import frozen
+from attrs import define, frozen
 
 from minicloud.common.keys import MAX_KEY_BYTES
 from minicloud.kv.commands import Guard
@@ -38,6 +38,9 @@ class Copy:
     is_move: bool
     # If not empty, only these keys of the source folder are copied. They include its name.
     chosen_keys: tuple[str, ...] = ()
+    # The keys, and the subfolders with their final slash, that are neither copied nor deleted.
+    # These names are relative to both folders.
+    excluded: frozenset[str] = frozenset()
 
     @property
     def is_of_folder(self) -> bool:
@@ -52,9 +55,24 @@ class Copy:
     def target_of(self, key: str) -> str:
         return self.target + key.removeprefix(self.source)
 
+    def is_excluded(self, name: str) -> bool:
+        end = 0
+        while end := name.find("/", end) + 1:
+            if name[:end] in self.excluded:
+                return True
+        return name in self.excluded
+
 
 class NoSource(Exception):
     """A source key is missing, or the source folder has nothing to copy."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self.name = name
+
+
+class NothingToExclude(Exception):
+    """Neither folder has an excluded name. If it is mistyped, the meant key would be copied."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -80,8 +98,10 @@ def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
     plan.skipped = [key for folder in folders.values() for key in folder.in_use]
     if folders:
         sources = folders[copy.source].permanent
-        if all(_is_folder_marker(key, record) for key, record in sources.items()):
+        is_empty = all(_is_folder_marker(key, record) for key, record in sources.items())
+        if is_empty and not folders[copy.source].excluded_count:
             raise NoSource(copy.source)
+        yield from _check_excluded(store, copy)
     else:
         # Do not pause here, so that all keys are read at one revision.
         sources = {key: _read_key(store, key) for key in copy.chosen_keys or (copy.source,)}
@@ -93,7 +113,7 @@ def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
     elif copy.is_of_folder and copy.mode == "exact":
         targets = folders[copy.target].permanent
         yield from _delete_other_keys(copy, sources, targets, plan)
-        plan.guard = Guard(copy.target, plan.revision, len(targets))
+        plan.guard = Guard(copy.target, plan.revision, len(targets) + folders[copy.target].excluded_count)
     return plan
 
 
@@ -102,12 +122,13 @@ def keys_in_use(store: Store, copy: Copy) -> Steps[list[str]]:
     return [key for folder in folders.values() for key in folder.in_use]
 
 
-@frozen
+@define
 class _Folder:
-    """The keys of a folder at one revision, in order."""
+    """The keys of a folder at one revision, in order, without the excluded ones."""
 
     permanent: dict[str, Record]
     in_use: list[str]  # The locks and the expiring keys.
+    excluded_count: int = 0  # How many more permanent keys the folder has.
 
 
 def _read_folders(store: Store, copy: Copy) -> Steps[dict[str, _Folder]]:
@@ -115,18 +136,20 @@ def _read_folders(store: Store, copy: Copy) -> Steps[dict[str, _Folder]]:
     views = {name: store.freeze_range(KeyRange(name)) for name in copy.folders_to_read}
     folders = {}
     for name, view in views.items():
-        folders[name] = yield from _read_folder(name, view)
+        folders[name] = yield from _read_folder(copy, name, view)
     return folders
 
 
-def _read_folder(name: str, view: FrozenView) -> Steps[_Folder]:
+def _read_folder(copy: Copy, name: str, view: FrozenView) -> Steps[_Folder]:
     folder = _Folder(permanent={}, in_use=[])
     step_keys = 0
     while records := view.next_records():
         for key, record in records.items():
             if not key.startswith(name):
                 continue  # A view has whole blocks, which can include the folder's neighbours.
-            if is_permanent(record):
+            if copy.excluded and copy.is_excluded(key.removeprefix(name)):
+                folder.excluded_count += is_permanent(record)
+            elif is_permanent(record):
                 folder.permanent[key] = record
             else:
                 folder.in_use.append(key)
@@ -135,6 +158,17 @@ def _read_folder(name: str, view: FrozenView) -> Steps[_Folder]:
             step_keys = 0
             yield
     return folder
+
+
+def _check_excluded(store: Store, copy: Copy) -> Steps[None]:
+    def exists(name: str) -> bool:
+        return store.count(KeyRange(name)) > 0 if name.endswith("/") else store.get(name) is not None
+
+    for count, name in enumerate(sorted(copy.excluded), start=1):
+        if not (exists(copy.source + name) or exists(copy.target + name)):
+            raise NothingToExclude(name)
+        if count % STEP_KEYS == 0:
+            yield
 
 
 def _read_key(store: Store, key: str) -> Record:

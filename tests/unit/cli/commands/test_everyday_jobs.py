@@ -165,7 +165,8 @@ def test_a_dry_run_is_a_check_that_succeeds(cloudctl, world, settings, monkeypat
 
     checked = run("--check")
     assert (checked.status, b"+ new/" in checked.out) == (4, True)
-    assert run("--dry-run") == evolve(checked, status=0)
+    previewed = run("--dry-run")
+    assert evolve(previewed, err=re.sub(r"Plan: \S+\n", "", previewed.err)) == evolve(checked, status=0)
     assert run("--dry-run", "--check") == checked
     assert state(world) == KEYS
 
