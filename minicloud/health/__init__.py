@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import evolve
 
+from minicloud.common.tls.refusals import CertificateRefusal
 from minicloud.health import access, conflicts, maintenance, quorum, replicas, slowness, stability
 from minicloud.health.access import open_members
 from minicloud.health.conflicts import different_clusters, rival_leaders
@@ -86,15 +87,13 @@ def judge_one_node(nodes: Sequence[Observed]) -> list[Verdict]:
     return [*conflicts.findings(cluster), *maintenance.findings(cluster)]
 
 
-def judge_without_status(certificate_refusals: Mapping[str, str]) -> Verdict:
-    # ``certificate_refusals`` has the reason for each server whose certificate the caller has
-    # rejected.
-    if not certificate_refusals:
+def judge_without_status(refusals: Mapping[str, CertificateRefusal]) -> Verdict:
+    """``refusals`` has the reason for each server whose certificate the caller has rejected."""
+    if not refusals:
         return NO_RESPONSE
-    text = " ".join(f"{server} runs, but {reason}." for server, reason in certificate_refusals.items())
-    if all(" has expired " in reason for reason in certificate_refusals.values()):
-        is_ca = any("the CA of its" in reason for reason in certificate_refusals.values())
-        step = CHANGE_CA_STEP if is_ca else RENEW_STEP
+    text = " ".join(f"{server} runs, but {each.reason}." for server, each in refusals.items())
+    if all(each.expired for each in refusals.values()):
+        step = CHANGE_CA_STEP if any(each.expired == "ca" for each in refusals.values()) else RENEW_STEP
         verdict = Verdict("certificate_expires", "bad", "A certificate has expired", text, step)
     else:
         step = "Give cloudctl the CA of this cluster, as with --client, or give the nodes valid certificates."

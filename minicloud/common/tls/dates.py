@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from minicloud.common.tls.refusals import CertificateRefusal
+
 if TYPE_CHECKING:
     from cryptography import x509
 
@@ -22,20 +24,18 @@ def date_flaw(certificate: x509.Certificate, now: datetime) -> str:
     return ""
 
 
-def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> str:
+def why_out_of_date(certificate: x509.Certificate, *, is_ca: bool) -> CertificateRefusal | None:
     """Explain the invalid date of the other side's certificate, and what to do about it.
 
-    Return "" if it is valid now. With ``is_ca``, it is a CA in that side's chain.
+    Return None if it is valid now. With ``is_ca``, it is a CA in that side's chain.
     """
     now = datetime.now(UTC)
     flaw = date_flaw(certificate, now)
     if not flaw:
-        return ""
-    subject = "the CA of its TLS certificate" if is_ca else "its TLS certificate"
+        return None
+    reason = f"the CA of its TLS certificate {flaw}" if is_ca else f"its TLS certificate {flaw}"
     if now < certificate.not_valid_before_utc:
-        remedy = "check the clocks of this machine, and of the one that made it"
-    elif is_ca:
-        remedy = "change the CA"
-    else:
-        remedy = "renew it, as with cloudctl init --renew"
-    return f"{subject} {flaw} ({remedy})"
+        return CertificateRefusal(f"{reason} (check the clocks of this machine, and of the one that made it)")
+    if is_ca:
+        return CertificateRefusal(f"{reason} (change the CA)", expired="ca")
+    return CertificateRefusal(f"{reason} (renew it, as with cloudctl init --renew)", expired="certificate")

@@ -7,6 +7,7 @@ import pytest
 from attrs import evolve
 
 from minicloud.common.status import RaftStatusDocument
+from minicloud.common.tls.refusals import CertificateRefusal
 from minicloud.health import GUIDES, Observed, ReportedStatus, judge, judge_without_status, restart_risks
 from tests.support.leader_changes import record
 from tests.support.processes import TOP
@@ -354,10 +355,12 @@ EXPIRED = "its TLS certificate has expired on 2021-01-01 00:00 UTC"
 
 
 def test_if_all_certificates_have_expired_the_verdict_says_how_to_renew_them() -> None:
-    verdict = judge_without_status({"https://a": EXPIRED, "https://b": EXPIRED})
+    verdict = judge_without_status(
+        dict.fromkeys(("https://a", "https://b"), CertificateRefusal(EXPIRED, "certificate"))
+    )
     assert verdict.code == "certificate_expires"
     assert "init --renew" in verdict.next_step
-    assert judge_without_status({"https://a": "its TLS certificate is not trusted"}).code == "wrong_certificate"
+    assert judge_without_status({"https://a": CertificateRefusal("it is not trusted")}).code == "wrong_certificate"
     assert judge_without_status({}).code == "no_response"
 
 
@@ -382,7 +385,7 @@ def test_an_expiring_ca_must_be_changed_and_not_renewed(trouble: dict, ca_renew_
 
 
 def test_an_expired_ca_that_keeps_cloudctl_out_must_be_changed() -> None:
-    assert judge_without_status({"https://a": f"the CA of {EXPIRED}"}).next_step.startswith("Change the CA")
+    assert judge_without_status({"https://a": CertificateRefusal(EXPIRED, "ca")}).next_step.startswith("Change the CA")
 
 
 def test_the_advice_for_lost_data_saves_the_tokens() -> None:
