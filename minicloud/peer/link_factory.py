@@ -59,8 +59,10 @@ class LinkFactory:
         return made
 
     def listen(self, raft_addr: str, admit: Callable[[RemotePeer], RejectionReason | None]) -> Deferred[IListeningPort]:
-        # Fails with CannotListenError. ``admit`` accepts or rejects each peer that has proved that
-        # it knows the cluster secret.
+        """Fails with CannotListenError.
+
+        ``admit`` accepts or rejects each peer that has proved that it knows the cluster secret.
+        """
 
         def begin(names: CertificateNames) -> AcceptorHandshake:
             return AcceptorHandshake(self.local, self.keyring, self.new_nonce(), names, admit)

@@ -33,8 +33,10 @@ def tick(raft: State, lead: Leadership) -> bool:
 
 
 def invite(raft: State, node_id: str) -> None:
-    # A waiting leader sends a heartbeat to a silent member that now asks for a pre-vote. The member
-    # may have missed the earlier heartbeats, and its reply may complete a majority.
+    """A waiting leader sends a heartbeat to a silent member that now asks for a pre-vote.
+
+    The member may have missed the earlier heartbeats, and its reply may complete a majority.
+    """
     lead = raft.lead
     if lead is not None and lead.is_waiting and node_id in lead.progress and not _is_responsive(raft, node_id):
         reads.send_heartbeat(raft, node_id)

@@ -67,8 +67,10 @@ class Garbage:
         self._paths.popleft()
 
     def _cut(self, path: str) -> bool:
-        # Remove a slice of a large file. Return False if the rest is small enough to remove at
-        # once.
+        """Remove a slice of a large file.
+
+        Return False if the rest is small enough to remove at once.
+        """
         size = self._files.size(path)
         if size <= 2 * SLICE_BYTES:
             return False

@@ -123,7 +123,10 @@ def _read_segments(files: Files, numbers: list[int], snapshot: SnapshotMeta | No
 
 
 def _read_headers(files: Files, numbers: list[int]) -> dict[int, tuple[SegmentHeader, int]]:
-    # Read the headers, newest first, until one has ``starts_log``. Earlier segments are obsolete.
+    """Read the headers, newest first, until one has ``starts_log``.
+
+    Earlier segments are obsolete.
+    """
     headers: dict[int, tuple[SegmentHeader, int]] = {}
     for number in reversed(numbers):
         headers[number] = read_header(files, number)
