@@ -16,8 +16,11 @@ _Result = TypeVar("_Result")
 
 
 def hint_timeout_s(ctl: Invocation) -> float:
-    # A hint's time is part of the command's ``--timeout``. Use ``OptionalRequests`` instead for a
-    # warning of lost data, and after a question or other long work, when no time may be left.
+    """A hint's time is part of the command's ``--timeout``.
+
+    Use ``OptionalRequests`` instead for a warning of lost data, and after a question or other long
+    work, when no time may be left.
+    """
     return min(ctl.time_left_s(), WARNING_TIMEOUT_S)
 
 
@@ -26,8 +29,10 @@ def hint_client(ctl: Invocation) -> TwistedClient:
 
 
 class OptionalRequests:
-    # A series of requests with one short deadline. The client's timeout would not do: it begins
-    # anew with each call, and an undo adds a minute.
+    """A series of requests with one short deadline.
+
+    The client's timeout would not do: it begins anew with each call, and an undo adds a minute.
+    """
 
     def __init__(self, ctl: Invocation) -> None:
         self._deadline = now() + min(ctl.options.timeout_s, WARNING_TIMEOUT_S)

@@ -47,9 +47,11 @@ def explain_undo(ctl: Invocation, revisions: Sequence[int], *, has_warned_of_rul
 
 
 def warn_unless_undoable(ctl: Invocation, revisions: Sequence[int], *, has_warned_of_rules: bool = False) -> None:
-    # A script is checked only if its change took several revisions, because it is then told how to
-    # take "all of them" back. With ``has_warned_of_rules``, the caller has already named the keys
-    # that keep no history.
+    """A script is checked only if its change took several revisions.
+
+    It is then told how to take "all of them" back. With ``has_warned_of_rules``, the caller has
+    already named the keys that keep no history.
+    """
     are_several = len(revisions) > 1
     if not revisions or not (are_several or wants_warnings()):
         return
@@ -83,9 +85,11 @@ def _may_keep_nothing(ctl: Invocation) -> bool:
 
 
 def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
-    # Wait until the history has ``revision``, and is within its limit. Return the size that was
-    # last seen, or None. This reads a node's status, because a limited token may not read the
-    # rules.
+    """Wait until the history has ``revision``, and is within its limit.
+
+    Return the size that was last seen, or None. This reads a node's status, because a limited token
+    may not read the rules.
+    """
     from minicloud.client.api.cluster import node_status
 
     requests = OptionalRequests(ctl)

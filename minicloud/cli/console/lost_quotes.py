@@ -42,8 +42,10 @@ def has_lost_quotes(value: str) -> bool:
 
 
 def _has_inner_quotes(raw: str) -> bool:
-    # Return whether a raw argument has quotes that neither enclose it nor mean a literal quote.
-    # Three quotes in a row stand for one. So do two, if the argument is enclosed in quotes.
+    """Return whether a raw argument has quotes that neither enclose it nor mean a literal quote.
+
+    Three quotes in a row stand for one. So do two, if the argument is enclosed in quotes.
+    """
     if raw.startswith('"') and raw.endswith('"'):
         return '"' in re.sub('"{2,}', "", raw[1:-1])
     return '"' in raw.replace('"""', "")

@@ -110,8 +110,10 @@ def _split_for_windows(line: str) -> list[str]:
 
 
 def _with_extension(program: str) -> str:
-    # On Windows, complete a path as cmd.exe does, which ``shutil.which`` of Python 3.11 does not.
-    # For example, VS Code's ``bin/code`` is a script for sh, and ``bin/code.cmd`` is meant.
+    """On Windows, complete a path as cmd.exe does, which ``shutil.which`` of Python 3.11 does not.
+
+    For example, VS Code's ``bin/code`` is a script for sh, and ``bin/code.cmd`` is meant.
+    """
     if sys.platform == "win32" and os.path.dirname(program):
         for extension in (".com", ".exe", ".bat", ".cmd"):
             if os.path.isfile(program + extension):
@@ -126,14 +128,17 @@ def _name(words: list[str]) -> str:
 
 
 def _needs_shell(line: str, first_word: str) -> bool:
-    # A shell is the last resort, because it would alter arguments such as sed's ``s/a/pa$word/``.
+    """A shell is the last resort. It would alter arguments such as sed's ``s/a/pa$word/``."""
     if sys.platform == "win32" or shutil.which(first_word):
         return False
     return bool(_EXPANSION_OR_ASSIGNMENT.search(line) or _SHELL_SCRIPT.search(line))
 
 
 def _shell_command(line: str) -> list[str]:
-    # A waiting shell would die of a signal that the editor survives, such as Ctrl+C. So the editor
-    # replaces the shell. If the line does not allow that, the shell outlasts those signals.
+    """A waiting shell would die of a signal that the editor survives, such as Ctrl+C.
+
+    So the editor replaces the shell. If the line does not allow that, the shell outlasts those
+    signals.
+    """
     start = "trap : HUP INT QUIT TERM;" if _SHELL_SCRIPT.search(line) else "exec /usr/bin/env"
     return ["/bin/sh", "-c", f'{start} {line} "$@"', "sh"]

@@ -31,7 +31,10 @@ class TemporaryFile(tempfile.SpooledTemporaryFile[bytes]):
             raise _explained(error) from None
 
     def __exit__(self, *details: Any) -> None:
-        # After a failed write, closing tries to write the buffer again. Nobody needs it any more.
+        """After a failed write, closing tries to write the buffer again.
+
+        Nobody needs it any more.
+        """
         with suppress(OSError):
             self.close()
 

@@ -21,8 +21,11 @@ assert sys.platform != "win32"
 
 
 class KeptProgram:
-    # A program and all its descendants. Until ``release`` is called, they are killed if this
-    # process dies. Raises OSError if the program cannot be started.
+    """A program and all its descendants.
+
+    Until ``release`` is called, they are killed if this process dies. Raises OSError if the program
+    cannot be started.
+    """
 
     def __init__(self, program: Sequence[str], *, env: Mapping[str, str]) -> None:
         # The return code of the first process, as in ``subprocess``. None while it runs.
@@ -52,8 +55,11 @@ class KeptProgram:
         return code
 
     def is_first_running(self) -> bool:
-        # ``return_code`` alone is not enough: if cloudctl has been stalled, the thread in ``wait``
-        # may not have read the keeper's report yet.
+        """``return_code`` alone is not enough.
+
+        If cloudctl has been stalled, the thread in ``wait`` may not have read the keeper's report
+        yet.
+        """
         try:
             os.kill(self.pid, 0)
         except ProcessLookupError:

@@ -87,14 +87,20 @@ def _command(program: Sequence[str], environment: Mapping[str, str]) -> Sequence
 
 
 def _last_of_each_name(environment: Mapping[str, str]) -> dict[str, str]:
-    # Of names that differ only in case, keep the last, so that the setting ``Host`` replaces an
-    # inherited ``HOST``. If we passed both, Windows could use either value.
+    """Of names that differ only in case, keep the last.
+
+    That way, the setting ``Host`` replaces an inherited ``HOST``. If we passed both, Windows could
+    use either value.
+    """
     spellings = {name.upper(): name for name in environment}
     return {name: environment[name] for name in spellings.values()}
 
 
 def with_shell(program: Sequence[str]) -> list[str]:
-    # Like ``execvp``, we treat a file that the system cannot execute as a script without ``#!``.
+    """We treat a file that the system cannot execute as a script without ``#!``.
+
+    So does ``execvp``.
+    """
     return ["/bin/sh", *program]
 
 
@@ -183,7 +189,7 @@ if sys.platform == "win32":
             return bool(counts.active_processes)
 
         def end(self, force: bool = False) -> None:
-            # ``force`` makes no difference: Windows has no signal that asks a process to exit.
+            """``force`` makes no difference: Windows has no signal that asks a process to exit."""
             self.kill()
 
         def kill(self) -> None:

@@ -16,8 +16,11 @@ if sys.platform == "win32":
     from minicloud.cli.reactor_thread import in_thread, wait
 
     def replace_with(program: Sequence[str], environment: Mapping[str, str]) -> int:
-        # Windows cannot replace a process. So cloudctl waits for the program's status, and the
-        # program dies if cloudctl is killed. Raises click.ClickException.
+        """Windows cannot replace a process.
+
+        So cloudctl waits for the program's status, and the program dies if cloudctl is killed.
+        Raises click.ClickException.
+        """
         # Ignore Ctrl+C and Ctrl+Break. The console also sends them to the program, which decides
         # how to react.
         for number in (signal.SIGINT, signal.SIGBREAK):

@@ -95,7 +95,7 @@ class SharedTerminal:
             output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
 
     def _may_give_to_job(self) -> bool:
-        # While cloudctl runs in the background, the terminal is the shell's, and not ours to give.
+        """While cloudctl runs in the background, the terminal is the shell's, not ours to give."""
         return self._foreground() in (os.getpgrp(), self._job_group)
 
     def _give_to_job(self) -> None:
@@ -127,7 +127,7 @@ class SharedTerminal:
             return None
 
     def _set_foreground(self, group: int) -> None:
-        # A process in the background may do this only while it blocks SIGTTOU.
+        """A process in the background may do this only while it blocks SIGTTOU."""
         previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
         try:
             with suppress(OSError):  # The terminal was closed, or the group has ended.

@@ -99,8 +99,10 @@ def _new_staging_name(folder: Path) -> Path:
 
 
 def _take_leftovers(folder: Path, own: Path) -> list[Path]:
-    # Rename the staging folders of other runs, and return the new paths. If one of those runs is
-    # still in progress, it fails at its next step.
+    """Rename the staging folders of other runs, and return the new paths.
+
+    If one of those runs is still in progress, it fails at its next step.
+    """
     found = [each for each in folder.glob(f"{STAGING_PREFIX}*") if each != own and each.is_dir()]
     return [_rename(each, _new_staging_name(folder)) for each in found if not each.is_symlink()]
 
@@ -145,8 +147,10 @@ def _finish_own(folder: Path, staging: Path) -> None:
 
 
 def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
-    # Carry out the remaining steps, and delete the staging folder. Return the plan's request and
-    # messages, which are empty if the staging folder has no plan.
+    """Carry out the remaining steps, and delete the staging folder.
+
+    Return the plan's request and messages, which are empty if the staging folder has no plan.
+    """
     plan_file = staging / _PLAN
     if not plan_file.exists():
         _discard(staging)

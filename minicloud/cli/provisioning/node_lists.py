@@ -79,8 +79,10 @@ class NodeLists:
 
 
 def _load_balancers(folders: Sequence[NodeFolder], nodes: Sequence[NodeAt]) -> set[str]:
-    # We assume that an alias is a load balancer's if it is no node's host, before or after the
-    # change.
+    """We assume that an alias is a load balancer's if it is no node's host.
+
+    The hosts both before and after the change count.
+    """
     aliases: set[str] = set()
     for folder in folders:
         aliases.update(each.lower() for each in folder.config.items("allowed_hosts"))
@@ -103,8 +105,10 @@ def _own_urls(folder: NodeFolder) -> Iterator[str]:
 
 
 def _certified_hosts(folder: NodeFolder) -> list[str]:
-    # The list is empty if the certificate cannot be read. A damaged certificate must not prevent a
-    # change that does not need it.
+    """The list is empty if the certificate cannot be read.
+
+    A damaged certificate must not prevent a change that does not need it.
+    """
     try:
         return folder.certified_hosts()
     except (OSError, click.ClickException):

@@ -33,8 +33,10 @@ class Trouble:
 
 
 class RepeatedWrite(Generic[_Content]):
-    # Calls ``write`` whenever the content changes, and also every ``every_s`` seconds. Only one
-    # call runs at a time, so an older content cannot overtake a newer one.
+    """Calls ``write`` whenever the content changes, and also every ``every_s`` seconds.
+
+    Only one call runs at a time, so an older content cannot overtake a newer one.
+    """
 
     def __init__(self, write: Callable[[_Content], Awaitable[None]], *, every_s: float, trouble: str) -> None:
         self._write = write

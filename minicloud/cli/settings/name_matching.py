@@ -29,9 +29,11 @@ _NOT_IN_STEM = re.compile(r"[0-9].*|[^A-Z]")
 
 
 class TargetFolder:
-    # The folder to which a file is written. ``names`` are the file's keys, without ``prefix``. A
-    # large folder is slow to list, so it is listed once, on first use. Therefore, each method can
-    # raise ClientError.
+    """The folder to which a file is written.
+
+    ``names`` are the file's keys, without ``prefix``. A large folder is slow to list, so it is
+    listed once, on first use. Therefore, each method can raise ClientError.
+    """
 
     def __init__(self, client: TwistedClient, prefix: str, names: Collection[str]) -> None:
         self._client = client
@@ -118,14 +120,19 @@ class TargetFolder:
         return candidates[0]
 
     def _keys_by_kept_name(self) -> dict[str, str]:
-        # Map the variables of ``run --keep-names`` to their keys, such as ``Db__Host`` to
-        # ``shop/Db/Host``. Leave out a variable that several keys give.
+        """Map the variables of ``run --keep-names`` to their keys.
+
+        For example, ``Db__Host`` maps to ``shop/Db/Host``. Leave out a variable that several keys
+        give.
+        """
         groups = keys_by_variable(self._prefix, self._similar, keeps_names=True)
         return {name: keys[0] for name, keys in groups.items() if len(keys) == 1}
 
     def _possible_lists(self, variables: Collection[str], *, keeps_names: bool) -> Iterator[tuple[str, str]]:
-        # Yield the variable and the key of each setting that could have one of ``variables`` as an
-        # item. For ``RULES_0_PATH``, that is the setting ``RULES``.
+        """Yield variable and key of each setting that could have one of ``variables`` as an item.
+
+        For ``RULES_0_PATH``, that is the setting ``RULES``.
+        """
         if not variables:
             return
         existing = keys_by_variable(self._prefix, self._similar, keeps_names=keeps_names)
@@ -151,8 +158,11 @@ class TargetFolder:
 
     @cached_property
     def _similar(self) -> dict[str, Item]:
-        # The permanent keys that have the stem of a name in the file. No other key can matter, so
-        # no other is kept in memory. Empty if the token may not list the folder.
+        """The permanent keys that have the stem of a name in the file.
+
+        No other key can matter, so no other is kept in memory. Empty if the token may not list the
+        folder.
+        """
         from minicloud.client import ErrorResponse
 
         stems = set(map(_stem, self._names))
@@ -171,6 +181,9 @@ class TargetFolder:
 
 
 def _stem(name: str) -> str:
-    # Return the letters before the first digit, in upper case. A key shares them with all its
-    # variables: ``db/hosts``, ``db__hosts`` and ``DB_HOSTS_0`` give ``DBHOSTS``.
+    """Return the letters before the first digit, in upper case.
+
+    A key shares them with all its variables: ``db/hosts``, ``db__hosts`` and ``DB_HOSTS_0`` give
+    ``DBHOSTS``.
+    """
     return _NOT_IN_STEM.sub("", name.upper())
