@@ -14,8 +14,11 @@ Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], Non
 
 
 def resolve_in_thread(name: str, done: Callable[[list[str] | OSError], None]) -> None:
-    # ``getaddrinfo`` cannot be interrupted. So it runs in a daemon thread, which does not delay the
-    # shutdown of an event loop or of the process.
+    """``getaddrinfo`` cannot be interrupted.
+
+    So it runs in a daemon thread, which does not delay the shutdown of an event loop or of the
+    process.
+    """
 
     def resolve() -> None:
         try:

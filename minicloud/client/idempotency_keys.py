@@ -23,10 +23,12 @@ class IdempotencyKeySeries:
         self.process = os.getpid()
 
     def next_key(self, random_digits: str) -> str:
-        # The key sorts after all earlier keys of this series. It ends in random digits, because a
-        # process can be cloned together with its process id, as in a snapshot of a virtual machine.
-        # If both processes sent the same key, the nodes would take the second write for a retry of
-        # the first, and it would be lost.
+        """The key sorts after all earlier keys of this series.
+
+        It ends in random digits, because a process can be cloned together with its process id, as
+        in a snapshot of a virtual machine. If both processes sent the same key, the nodes would
+        take the second write for a retry of the first, and it would be lost.
+        """
         self._count += 1
         return f"minicloud:{self._name}:{self._count:012x}{random_digits[:12]}"
 
@@ -38,7 +40,7 @@ class IdleSeries:
         self._idle: list[IdempotencyKeySeries] = []
 
     def take(self) -> IdempotencyKeySeries | None:
-        # A forked child drops the series that it has inherited, because its parent still uses them.
+        """A forked child drops the series that it has inherited. Its parent still uses them."""
         while True:
             try:
                 series = self._idle.pop()

@@ -40,7 +40,7 @@ class StaleReads:
     logs: bool = True  # Whether to warn once for each such server. ``cloudctl`` prints its own warning instead.
 
     def check(self, request: ClientRequest, response: NodeResponse) -> None:
-        # If this is a stale read from a node without leader contact, warn, and record the server.
+        """For a stale read from a node without leader contact, warn, and record the server."""
         if response.status >= 400 or not _STALE_FLAG.search(request.target):
             return
         if response.header("Minicloud-Last-Contact-Ms") or response.server in self.restarted_servers:

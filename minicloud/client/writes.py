@@ -44,9 +44,11 @@ async def spare_own_locks(
 async def send_fenced(
     session: Session, request: ClientRequest, fence: Fence | None, wait_s: float = 0.0
 ) -> NodeResponse:
-    # Without ``fence``, the write has the default fence. If the orderly release of the default lock
-    # overtakes the write, it is sent again without that lock's fence. That cannot write twice,
-    # because a fence that was refused never holds again.
+    """Without ``fence``, the write has the default fence.
+
+    If the orderly release of the default lock overtakes the write, it is sent again without that
+    lock's fence. That cannot write twice, because a fence that was refused never holds again.
+    """
     if fence is not None or request.only_reads:
         return await session.send(_with_fence(request, None if fence is None else fence_text(fence)), wait_s)
     default = await session.fences.choose(session.timeout_s)

@@ -138,8 +138,10 @@ class FolderServers:
         return set(proven)
 
     async def _completes_handshake(self, server: str) -> bool:
-        # Return whether the server responds to a request without a token, with any status. This
-        # bypasses ``sender``, which would read a new CA if the certificate is refused.
+        """Return whether the server responds to a request without a token, with any status.
+
+        This bypasses ``sender``, which would read a new CA if the certificate is refused.
+        """
         if await self._addresses.look_up(server, READ_TIMEOUT_S):
             return False
         with suppress(ClientClosed):

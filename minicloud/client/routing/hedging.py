@@ -88,7 +88,10 @@ class HedgedRequest:
             self._end(server)
 
     async def _ask_others(self, servers: Sequence[str]) -> None:
-        # Try the servers in turn, and ignore their failures: the first server may still succeed.
+        """Try the servers in turn, and ignore their failures.
+
+        The first server may still succeed.
+        """
         for server in servers:
             if self.is_over():
                 return
@@ -98,8 +101,10 @@ class HedgedRequest:
                     await self._offer(server, outcome)
 
     async def _offer(self, server: str, result: Outcome | Exception) -> None:
-        # Close a stream that has lost the race. A thread cannot be cancelled, so its stream may
-        # arrive after the race is over.
+        """Close a stream that has lost the race.
+
+        A thread cannot be cancelled, so its stream may arrive after the race is over.
+        """
         self._results.append((server, result))
         self._arrived.notify()
         _, winner = self._results[0]
@@ -107,7 +112,10 @@ class HedgedRequest:
             await result.close()
 
     def _end(self, server: str) -> None:
-        # No later result can win. If there is no result yet, the attempts were cancelled because
-        # the client was closed. ClientClosed then becomes the first result, which ``race`` raises.
+        """No later result can win.
+
+        If there is no result yet, the attempts were cancelled because the client was closed.
+        ClientClosed then becomes the first result, which ``race`` raises.
+        """
         self._results.append((server, ClientClosed()))
         self._arrived.notify()

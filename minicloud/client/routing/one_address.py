@@ -51,7 +51,10 @@ _CONNECT_MARGIN_S = 0.1
 
 @define
 class _Attempts:
-    # Counts a request's concurrent attempts. A write has clearly failed only if all were refused.
+    """Counts a request's concurrent attempts.
+
+    A write has clearly failed only if all were refused.
+    """
 
     begun: int = 1
     refusals: list[FailedAttempt] = field(factory=list)  # The attempts that have certainly changed nothing.

@@ -77,15 +77,20 @@ class Pings:
         return outcome
 
     def _has_other_nodes(self, server: str, call: Call) -> bool:
-        # Return whether a retry could reach another node. If different nodes have responded to the
-        # pings, the address is that of a load balancer. A failed ping then shows that one of its
-        # nodes is in trouble, which may be ours.
+        """Return whether a retry could reach another node.
+
+        If different nodes have responded to the pings, the address is that of a load balancer. A
+        failed ping then shows that one of its nodes is in trouble, which may be ours.
+        """
         is_balanced = len(call.pinged_nodes) > 1 and call.request.is_harmless_twice
         return is_balanced or self._order.has_others(server)
 
     async def _reason_to_abandon(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
-        # Ping the server while it works on the call's request. Return a FailedAttempt if the
-        # request should be abandoned and sent again, or None if it may still succeed.
+        """Ping the server while it works on the call's request.
+
+        Return a FailedAttempt if the request should be abandoned and sent again, or None if it may
+        still succeed.
+        """
         ping = await self._ping(server, call)
         reason = _change_between(first_ping, ping)
         if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._has_other_nodes(server, call):
@@ -108,8 +113,10 @@ def needs_ping(call: Call) -> bool:
 
 
 def _silence_costs_too_much(call: Call) -> bool:
-    # Return whether a hung server would delay the call for long, or leave no time for a retry. For
-    # example, ``forget`` with a timeout of 3 s allows its server 1.5 s more than the usual 2 s.
+    """Return whether a hung server would delay the call for long, or leave no time for a retry.
+
+    For example, ``forget`` with a timeout of 3 s allows its server 1.5 s more than the usual 2 s.
+    """
     delay_s = call.request.delay_s
     limits = call.limits
     left_after_ping_s = limits.deadline + limits.extra_s - limits.started_at - READ_TIMEOUT_S
@@ -117,8 +124,10 @@ def _silence_costs_too_much(call: Call) -> bool:
 
 
 def _needs_further_pings(request: ClientRequest) -> bool:
-    # A request with a large body gets no further pings: on a slow link, the upload could delay
-    # them.
+    """A request with a large body gets no further pings.
+
+    On a slow link, the upload could delay them.
+    """
     return request.can_repeat and request.upload is None and len(request.body or b"") <= PIECE_BYTES
 
 
@@ -128,9 +137,12 @@ def _has_failed(ping: Outcome) -> bool:
 
 
 def _change_between(first: Outcome, later: Outcome) -> str:
-    # Describe an election or a restart between two pings, or return "". After either event, the
-    # request may never get a response. For example, a machine that loses power does not close its
-    # connections. Once it has restarted, the pings succeed, but the request has been lost.
+    """Describe an election or a restart between two pings, or return "".
+
+    After either event, the request may never get a response. For example, a machine that loses
+    power does not close its connections. Once it has restarted, the pings succeed, but the request
+    has been lost.
+    """
     if isinstance(first, FailedAttempt) or isinstance(later, FailedAttempt):
         return ""
 
@@ -151,13 +163,15 @@ async def _supervised(
     send_and_follow: Callable[[Callable[[], bool]], Awaitable[Outcome]],
     reason_to_abandon: Callable[[], Awaitable[FailedAttempt | None]],
 ) -> Outcome:
-    # Send a request, and return its outcome, unless ``reason_to_abandon``, which is called every
-    # READ_TIMEOUT_S, first returns a failure.
-    #
-    # An abandoned request may keep running, because a thread cannot be cancelled. So
-    # ``send_and_follow`` is given a function that returns whether the request was abandoned, and it
-    # must then send nothing more. Otherwise, it could follow a redirect that arrives very late. By
-    # then, the nodes might have forgotten the Idempotency-Key, and would apply the write again.
+    """Send a request, and return its outcome, unless ``reason_to_abandon`` first returns a failure.
+
+    That function is called every READ_TIMEOUT_S.
+
+    An abandoned request may keep running, because a thread cannot be cancelled. So
+    ``send_and_follow`` is given a function that returns whether the request was abandoned, and it
+    must then send nothing more. Otherwise, it could follow a redirect that arrives very late. By
+    then, the nodes might have forgotten the Idempotency-Key, and would apply the write again.
+    """
     was_abandoned = False
     ended = Signal()
     outcomes: list[Outcome | Exception] = []

@@ -39,8 +39,10 @@ class _CacheDocument(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SettingsCache:
-    # The constructor raises ValueError if the file exists, but is not a cache. ``log`` gets the
-    # level and the text of each message.
+    """The constructor raises ValueError if the file exists, but is not a cache.
+
+    ``log`` gets the level and the text of each message.
+    """
 
     def __init__(
         self, file: str, servers: Sequence[str], prefixes: Sequence[str], log: Callable[[int, str], object] = _log.log

@@ -34,12 +34,14 @@ def ineffective_keys(
     new_places: Mapping[str, Sequence[_Place]],
     has_other_value: Callable[[_Place], bool],
 ) -> tuple[str, ...]:
-    # ``earlier`` is the result from before the change that has led to ``state``. The places are
-    # given for each key.
+    """``earlier`` is the result from before the change that has led to ``state``.
+
+    The places are given for each key.
+    """
     overridden = values_of(state).keys() - new_places.keys()
 
     def has_effect(key: str) -> bool:
-        # The old places count, too: the key may be deleted, or its JSON may have lost an item.
+        """The old places count, too: the key may be deleted, or its JSON may have lost an item."""
         places = (*old_places.get(key, ()), *new_places.get(key, ()))
         return key not in overridden and any(map(has_other_value, places))
 

@@ -57,17 +57,21 @@ class PrefixState:
 
     @property
     def id(self) -> str:
-        # An id that reveals nothing about the values: ``written_at`` and the number of keys, as in
-        # ``14:3``. If two states of the same prefixes have the same id, they have the same keys and
-        # values. That is because a write raises ``written_at``, and a delete lowers the number of
-        # keys. Equal states can still have different ids, because an undo writes the old values at
-        # a new revision.
+        """An id that reveals nothing about the values.
+
+        It is ``written_at`` and the number of keys, as in ``14:3``. If two states of the same
+        prefixes have the same id, they have the same keys and values. That is because a write
+        raises ``written_at``, and a delete lowers the number of keys. Equal states can still have
+        different ids, because an undo writes the old values at a new revision.
+        """
         return f"{self.written_at}:{sum(map(len, self.values.values()))}"
 
 
 def revision_of_change(state: PrefixState, before: PrefixState | None) -> int:
-    # A listing does not show when a key was deleted. So after a delete, return the revision at
-    # which the keys were read.
+    """A listing does not show when a key was deleted.
+
+    So after a delete, return the revision at which the keys were read.
+    """
     if before is not None and state.values != before.values and state.written_at <= before.revision:
         return state.revision
     return state.written_at or state.revision

@@ -63,8 +63,11 @@ class WatchConnection:
         self.current_at = self.sent_at
 
     def take_heartbeat(self, now: float) -> None:
-        # If the heartbeat has the time at which the node sent it, use that instead of the arrival
-        # time, so that a delayed heartbeat does not make the stream seem more current than it is.
+        """If the heartbeat has the time at which the node sent it, use that.
+
+        It replaces the arrival time, so that a delayed heartbeat does not make the stream seem more
+        current than it is.
+        """
         node_ms = self.parser.comments.get("current", "")
         if not (node_ms.isascii() and node_ms.isdigit()):
             self.current_at = now

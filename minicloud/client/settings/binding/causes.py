@@ -150,9 +150,11 @@ def _is_programs_function(function: object) -> bool:
 
 
 def _failed_in_pydantic(model: Any, arguments: Mapping[str, Any], post_init: list[str]) -> list[str]:
-    # Build the model again, and call its "after" validators one by one. pydantic's errors do not
-    # name a validator. But it fills an instance before these validators run, so the instance shows
-    # how far the validation has come.
+    """Build the model again, and call its "after" validators one by one.
+
+    pydantic's errors do not name a validator. But it fills an instance before these validators run,
+    so the instance shows how far the validation has come.
+    """
     modes = model_validators_of(model)
     if not modes and not post_init:
         return []

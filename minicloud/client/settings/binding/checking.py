@@ -112,9 +112,11 @@ def _with_results(slot: Slot, result: Any) -> Iterator[tuple[Slot, Any]]:
 
 
 def _refuse_if_read_as_seconds(slot: Slot, result: Any) -> None:
-    # A "before" validator gets ``20270104`` unconverted. If it passes that on, pydantic reads a day
-    # in 1970, whereas the same field without the validator is the 4th of January 2027. ``result``
-    # is the slot's final value.
+    """A "before" validator gets ``20270104`` unconverted.
+
+    If it passes that on, pydantic reads a day in 1970, whereas the same field without the validator
+    is the 4th of January 2027. ``result`` is the slot's final value.
+    """
     if isinstance(result, Set):  # The items have lost their positions.
         for inner in slot.inner.values():
             digits = _unconverted_text(inner)

@@ -148,8 +148,10 @@ def _may_add_arguments(model: DeclaredType) -> bool:
 
 
 def _probe(model: DeclaredType, values: Mapping[str, Any], without: Collection[str] = ()) -> dict[str, Any]:
-    # Build a model from copies of the values, and return its fields, or ``{}`` if it refuses. The
-    # conversion reports such an error, unless the keys avoid it.
+    """Build a model from copies of the values, and return its fields, or ``{}`` if it refuses.
+
+    The conversion reports such an error, unless the keys avoid it.
+    """
     passed = detached({name: value for name, value in values.items() if name not in without})
     damages = list(predict_damage(passed)) if model.is_left_to_pydantic else []
     arguments: dict[str, Any] = {}

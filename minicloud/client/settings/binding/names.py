@@ -54,8 +54,11 @@ def expiring_hints(model: DeclaredType, prefixes: Sequence[str], temporary_keys:
 
 
 class Selection:
-    # The entries that belong to a model. With ``assumes_other_keys``, a name also counts if it
-    # needs a key that is not among the entries, such as one that it overrides.
+    """The entries that belong to a model.
+
+    With ``assumes_other_keys``, a name also counts if it needs a key that is not among the entries,
+    such as one that it overrides.
+    """
 
     def __init__(self, model: DeclaredType, entries: Sequence[Entry], *, assumes_other_keys: bool = False) -> None:
         self.taken: list[Entry] = []  # The entries that set a field, in the order of their layers.
@@ -174,9 +177,11 @@ def _is_ignored_as_empty(entry: Entry, destination: Destination) -> bool:
 
 
 def _foreign_entries(model: DeclaredType, entries: Sequence[Entry]) -> set[Entry]:
-    # Return the names in capitals that lack the model's ``env_prefix``, although others have it.
-    # One ``.env`` file often serves several programs: ``PORT`` beside ``DB_HOST`` is not the port
-    # of the class with ``env_prefix="DB_"``.
+    """Return the names in capitals that lack the model's ``env_prefix``, although others have it.
+
+    One ``.env`` file often serves several programs: ``PORT`` beside ``DB_HOST`` is not the port of
+    the class with ``env_prefix="DB_"``.
+    """
     if model.options is None or not model.options.prefix:
         return set()
     layers_with_prefix = set()

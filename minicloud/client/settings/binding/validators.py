@@ -80,8 +80,10 @@ def _convert_named_fields(fill: Fill, converted: Set[SlotPath]) -> Slot:
 
 
 def _unreadable_fields(root: Slot) -> set[SlotPath]:
-    # Return the fields and models that have failed only because of the type of a value. Any other
-    # fault is final. If an octal validator refuses ``999``, it must not pass as a decimal.
+    """Return the fields and models that have failed only because of the type of a value.
+
+    Any other fault is final. If an octal validator refuses ``999``, it must not pass as a decimal.
+    """
     faults = [(slot.field_path, fault) for slot in root.all_slots() for fault in slot.faults]
     refused = {path for path, fault in faults if not fault.is_type_error}
     return {path for path, _fault in faults} - refused
