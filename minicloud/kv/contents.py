@@ -24,8 +24,11 @@ class Contents:
     _last_key: str = field(default="", init=False)
 
     def add(self, records: dict[str, Record]) -> None:
-        # The dict itself is kept, not a copy. If the keys are not in order, or do not come after
-        # those added before, raise ValueError and add nothing.
+        """The dict itself is kept, not a copy.
+
+        If the keys are not in order, or do not come after those added before, raise ValueError and
+        add nothing.
+        """
         if not records:
             return
         keys = list(records)

@@ -55,7 +55,7 @@ def public_id(secret: str) -> str:
 
 
 def _new_hash(secret: str, purpose: str) -> hmac.HMAC:
-    # SHA-256 would take three times as long on a processor that has no instructions for it.
+    """SHA-256 would take three times as long on a processor that has no instructions for it."""
     return hmac.new(secret.encode(), purpose.encode(), blake2b)
 
 
@@ -76,7 +76,10 @@ def _parts(view: FrozenView) -> Iterator[tuple[str, Iterable[object]]]:
 
 
 def _plain(item: object) -> object:
-    # Replace all structs in ``item`` by lists. Keys and versions are too many for this function.
+    """Replace all structs in ``item`` by lists.
+
+    Keys and versions are too many for this function.
+    """
     if isinstance(item, Struct):
         return [type(item).__name__, *map(_plain, astuple(item))]
     if isinstance(item, tuple | list):

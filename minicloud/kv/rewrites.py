@@ -51,11 +51,14 @@ def _edit_conflict(store: Keyspace, edit: Edit) -> Conflict | None:
 
 
 def _guard_conflict(store: Keyspace, guard: Guard) -> Conflict | TooMany | None:
-    # The check does not need the history. A key that was written has a revision above the guard's.
-    # If there is no such key, then a smaller number of keys means that a key was deleted.
-    #
-    # The check blocks the node. For speed, it handles the keys a block at a time, without sorting
-    # them, and with built-in functions.
+    """The check does not need the history.
+
+    A key that was written has a revision above the guard's. If there is no such key, then a smaller
+    number of keys means that a key was deleted.
+
+    The check blocks the node. For speed, it handles the keys a block at a time, without sorting
+    them, and with built-in functions.
+    """
     keys = KeyRange(guard.prefix)
     if store.count(keys) > MAX_GUARDED_KEYS:
         return TooMany("keys under the prefix", MAX_GUARDED_KEYS)
@@ -83,8 +86,10 @@ def _only_permanent(records: Collection[Record]) -> Collection[Record]:
 
 
 def _deleted_key(store: Keyspace, guard: Guard) -> str:
-    # Return a key that was deleted after the guard's revision, or else the prefix itself. Only the
-    # first MAX_DELETED_KEYS key histories under the prefix are searched.
+    """Return a key that was deleted after the guard's revision, or else the prefix itself.
+
+    Only the first MAX_DELETED_KEYS key histories under the prefix are searched.
+    """
     for key, history in islice(store.history.items(KeyRange(guard.prefix)), MAX_DELETED_KEYS):
         if history.versions[-1].revision > guard.revision:
             return key

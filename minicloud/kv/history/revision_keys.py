@@ -35,9 +35,12 @@ class RevisionKeys:
 
 
 def keys_of_revisions(store: Store, revisions: Iterable[int]) -> Steps[RevisionKeys]:
-    # Each version records how many keys its revision changed, so we notice if a version is missing.
-    # If we find no version at all for a revision, there are two cases. If some key may have dropped
-    # a version with that revision, the revision is unknown. Otherwise, it changed no permanent key.
+    """Each version records how many keys its revision changed.
+
+    So we notice if a version is missing. If we find no version at all for a revision, there are two
+    cases. If some key may have dropped a version with that revision, the revision is unknown.
+    Otherwise, it changed no permanent key.
+    """
     wanted = frozenset(revisions)
     keys, expected_counts, found_counts, never_lost = yield from _search(store, wanted)
     lost_deletes_through = complete_since(store, "", is_prefix=True).revision

@@ -71,6 +71,8 @@ def pack(changes: Sequence[Change]) -> tuple[PackedChanges | None, list[Change]]
 
 
 def _encode(items: object) -> bytes:
-    # The result is a copy of exactly the right size. The encoder over-allocates, so its own result
-    # can take up to 50 % more memory than needed.
+    """The result is a copy of exactly the right size.
+
+    The encoder over-allocates, so its own result can take up to 50 % more memory than needed.
+    """
     return bytes(memoryview(msgpack.encode(items)))
