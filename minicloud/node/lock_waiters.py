@@ -161,8 +161,10 @@ class LockWaiters:
                 self._resume(request)
 
     def proposed(self, command: Command) -> None:
-        # If a newly proposed command releases a lock, and the first waiter has a request on this
-        # node, propose that waiter's Acquire early.
+        """If a newly proposed command releases a lock, propose the first waiter's Acquire early.
+
+        That waiter must have a request on this node.
+        """
         write = command.command if type(command) is IdempotentRequest else command
         if not self._locks or not isinstance(write, Delete | Leave) or write.key not in self._locks:
             return
@@ -209,8 +211,10 @@ class LockWaiters:
         return [request for request in self._requests() if request.timer is not None]
 
     def fail_all(self, error: NodeError) -> None:
-        # A request whose Acquire is being proposed is left alone. It ends when that proposal gets
-        # its outcome.
+        """A request whose Acquire is being proposed is left alone.
+
+        It ends when that proposal gets its outcome.
+        """
         for request in self._waiting():
             self._end(request, error)
 
@@ -289,8 +293,10 @@ class LockWaiters:
 
 
 def _releases(command: Delete | Leave, lock: Record | None) -> bool:
-    # Return whether a command will most likely delete that lock. A wrong guess only costs an extra
-    # log entry or an extra round trip.
+    """Return whether a command will most likely delete that lock.
+
+    A wrong guess only costs an extra log entry or an extra round trip.
+    """
     if lock is None:
         return False
     if isinstance(command, Leave):

@@ -88,7 +88,7 @@ class LeaderChanges:
         self._changes: deque[_Change] = deque(maxlen=MAX_CHANGES)
 
     def record_absence(self) -> None:
-        # This node has taken no part in consensus until now, because it is starting, or is halted.
+        """This node has taken no part in consensus until now. It is starting, or is halted."""
         self._absent_s = self._now()
 
     def record_closed_link(self, peer: str) -> None:
@@ -223,7 +223,10 @@ class LeaderChanges:
 
 
 def _is_for_disk(term: _Term) -> bool:
-    # Return whether the leader's last transfer was for its disk. It may have timed out just now.
+    """Return whether the leader's last transfer was for its disk.
+
+    It may have timed out just now.
+    """
     if term.lead is None or term.disk_transfer is None:
         return False
     return term.lead.transfer is None or term.lead.transfer is term.disk_transfer

@@ -218,8 +218,10 @@ class Expiry:
         return record.ttl_ms / 1000 - age_s
 
     def _review(self, store: Store, key: str, is_priority: bool = False) -> int:
-        # Update or remove a key's timer. Return its ``ttl_revision`` if it has expired, otherwise
-        # 0.
+        """Update or remove a key's timer.
+
+        Return its ``ttl_revision`` if it has expired, otherwise 0.
+        """
         record = store.timed(key)
         timer = self._timers.get(key)
         if timer is not None:
@@ -262,7 +264,10 @@ class Expiry:
     # Outcomes
 
     def _outcomes_through(self, store: Store, now: float) -> int:
-        # Return the revision up to which outcomes can be forgotten; 0 if none is OUTCOME_S old yet.
+        """Return the revision up to which outcomes can be forgotten.
+
+        Return 0 if none is OUTCOME_S old yet.
+        """
         if not store.outcomes:
             return 0
         samples = self._samples

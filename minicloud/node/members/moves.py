@@ -71,7 +71,7 @@ class Moves:
         return process.addresses if process is not None and process.reached_at else None
 
     def dial_requested_address(self, request: JoinRequest) -> None:
-        # Also dial a member at the address in its join request, if we have no link to that member.
+        """Also dial a member at the address in its join request, if we have no link to it."""
         driver = self._driver
         member = driver.raft.configuration.get(request.node_id)
         if member is None or not request.instance_id or member.instance_id not in ("", request.instance_id):

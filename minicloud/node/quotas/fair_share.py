@@ -95,8 +95,10 @@ def _may_join_queue(store: Store, command: Acquire) -> bool:
 
 
 def _counted(asked: Counter[int], owner: int, on_outcome: OnOutcome) -> OnOutcome:
-    # Count a pending command of that owner. Return a callback that removes the command from the
-    # count, and then calls ``on_outcome``.
+    """Count a pending command of that owner.
+
+    Return a callback that removes the command from the count, and then calls ``on_outcome``.
+    """
     asked[owner] += 1
     return partial(_applied, asked, owner, on_outcome)
 
