@@ -111,8 +111,10 @@ class ChangeLog:
         self.items.add(ClusterChange(self.items.count + 1, at, kind, node_id, term, suffrage and suffrage.value))
 
     def _check_election(self, status: NodeStatus) -> None:
-        # Record an election if this node is a candidate or has won. Ignore pre-votes, which do not
-        # raise the term.
+        """Record an election if this node is a candidate or has won.
+
+        Ignore pre-votes, which do not raise the term.
+        """
         is_electing = status.state in ("Candidate", "Leader")
         if is_electing and status.term > self._term:
             self._add("election", node_id=status.node_id, term=status.term)

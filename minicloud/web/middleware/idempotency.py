@@ -58,8 +58,10 @@ def only_once(
 
 
 def was_applied(store: Store, command: RetryableCommand | RenewLease | IdempotentRequest) -> bool:
-    # ``command`` comes from ``only_once``. If it was applied, the request is a retry, and the store
-    # will only repeat the earlier outcome.
+    """``command`` comes from ``only_once``.
+
+    If it was applied, the request is a retry, and the store will only repeat the earlier outcome.
+    """
     return isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None
 
 
@@ -100,8 +102,10 @@ class RememberedSteps:
         return IdempotentRequest(_request_id(self._request, self._key, number), fingerprint, command)
 
     def wrap_final(self, command: RetryableCommand) -> RetryableCommand | IdempotentRequest:
-        # The fingerprint covers only the request, so every attempt gets the outcome of the first
-        # one.
+        """The fingerprint covers only the request.
+
+        So every attempt gets the outcome of the first one.
+        """
         if self._key is None:
             return command
         return IdempotentRequest(_request_id(self._request, self._key, _WHOLE_REQUEST), self._fingerprint, command)
@@ -129,8 +133,10 @@ class RememberedSteps:
 
 
 def key_of_part(request: KvRequest, number: int) -> bytes | None:
-    # Each part of a request, such as a batch of an import, needs its own ``Idempotency-Key``,
-    # because a follower may forward it as a separate request.
+    """Each part of a request, such as a batch of an import, needs its own ``Idempotency-Key``.
+
+    A follower may forward it as a separate request.
+    """
     idempotency_key = request.headers.get(b"idempotency-key")
     if idempotency_key is None or not number:
         return idempotency_key

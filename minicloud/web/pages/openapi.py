@@ -131,8 +131,10 @@ def _structs_in(described: msgspec.inspect.Type) -> Iterator[msgspec.inspect.Str
 
 
 def _field_docs(struct: type[msgspec.Struct]) -> dict[str, str]:
-    # Python discards the docstrings of fields when it compiles a module. So they are read from the
-    # source file, and only when a client requests the API description.
+    """Python discards the docstrings of fields when it compiles a module.
+
+    So they are read from the source file, and only when a client requests the API description.
+    """
     docs: dict[str, str] = {}
     for base in reversed(struct.__mro__):
         if issubclass(base, msgspec.Struct) and base is not msgspec.Struct:
@@ -148,9 +150,11 @@ def _own_docs(struct: type[msgspec.Struct]) -> Iterator[tuple[str, str]]:
 
 
 def _statements(struct: type[msgspec.Struct]) -> list[ast.stmt]:
-    # The class is found with a regular expression. ``inspect.getsource(struct)`` would parse the
-    # whole module once for each class, which would stall the node. Without a source file, the
-    # result is empty.
+    """The class is found with a regular expression.
+
+    ``inspect.getsource(struct)`` would parse the whole module once for each class, which would
+    stall the node. Without a source file, the result is empty.
+    """
     try:
         source = inspect.getsource(sys.modules[struct.__module__])
     except OSError:
@@ -242,8 +246,10 @@ class Description:
         return responses
 
     def _implied(self, declared: Declaration) -> Iterator[Answer]:
-        # Yield the errors that a route's declaration does not list, but that follow from its access
-        # level, method, options, headers and body.
+        """Yield the errors that a route's declaration does not list.
+
+        They follow from its access level, method, options, headers and body.
+        """
         yield from _ALWAYS
         if declared.access in self._guarded:
             yield from (Code.UNAUTHORIZED, Code.FORBIDDEN, Code.NOT_CAUGHT_UP)
@@ -263,8 +269,10 @@ class Description:
             yield Code.UNSUPPORTED_MEDIA_TYPE
 
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
-        # The content types keep the order of the route's declaration, because generated clients use
-        # only the first.
+        """The content types keep the order of the route's declaration.
+
+        Generated clients use only the first.
+        """
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
         content: dict[str, Any] = {}
         for each in returned:

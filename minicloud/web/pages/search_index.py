@@ -103,8 +103,10 @@ def _sections(parser: MarkdownIt, name: str, title: str, text: str, *, is_refere
 
 
 def _names_in_tables(tokens: list[Token]) -> Iterator[str]:
-    # Yield the first cell of each row of a table, and the code in each cell that has no prose. A
-    # link in a later column is left out, because its target explains that name.
+    """Yield the first cell of each row of a table, and the code in each cell that has no prose.
+
+    A link in a later column is left out, because its target explains that name.
+    """
     for before, cell, content in zip(tokens, tokens[1:], tokens[2:], strict=False):
         if cell.type != "td_open":
             continue

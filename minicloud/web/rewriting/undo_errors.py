@@ -17,7 +17,10 @@ from minicloud.web.site import Site
 
 
 async def refusal(site: Site, request: KvRequest[UndoOptions], plan: EditPlan) -> Problem:
-    # The error is a 409 if a key has changed or is in use, and otherwise a 410. Both name the keys.
+    """The error is a 409 if a key has changed or is in use, and otherwise a 410.
+
+    Both name the keys.
+    """
     advice = _advice(plan)
     fields: dict[str, Any] = {
         "keys": left_out_keys(plan),

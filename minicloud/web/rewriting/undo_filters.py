@@ -46,8 +46,11 @@ def permitted_keys(token: Token, found: RevisionKeys, *, is_dry_run: bool) -> St
 
 
 def unblock_own_writes(store: Store, plan: EditPlan, own_revisions: list[int]) -> Steps[EditPlan]:
-    # A large undo writes its edits in several revisions, ``own_revisions``. The keys written there
-    # have been reverted, and that write must not count as a conflicting change in ``left_out``.
+    """A large undo writes its edits in several revisions, ``own_revisions``.
+
+    The keys written there have been reverted, and that write must not count as a conflicting change
+    in ``left_out``.
+    """
     left_out = yield from _filtered(plan.left_out, lambda each: not _is_written_in(store, each.key, own_revisions))
     return evolve(plan, left_out=left_out)
 
@@ -57,9 +60,11 @@ def without_later_changes(store: Store, plan: EditPlan, seen_revision: int) -> S
 
 
 def without_keys_in_use_at_dry_run(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[EditPlan]:
-    # A key that was in use at the dry run may have expired or been released since. The undo would
-    # now create it, although the dry run did not show that edit. Keys that have changed since the
-    # dry run are left out, too.
+    """A key that was in use at the dry run may have expired or been released since.
+
+    The undo would now create it, although the dry run did not show that edit. Keys that have
+    changed since the dry run are left out, too.
+    """
     lists_each_key = shown.outline is not None and shown.outline.in_use is not None
 
     def obstacle(edit: Edit) -> LeftOut | None:
@@ -75,9 +80,12 @@ def without_keys_in_use_at_dry_run(store: Store, plan: EditPlan, shown: ShownPla
 
 
 def with_unknown_keys(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[EditPlan]:
-    # For an undo of one author's writes: if the history has dropped one of them since the dry run,
-    # we cannot tell which key it changed. So list every candidate as unknown. A deleted key may be
-    # missing from that list, because the history may not even have its name any more.
+    """For an undo of one author's writes.
+
+    If the history has dropped one of them since the dry run, we cannot tell which key it changed.
+    So list every candidate as unknown. A deleted key may be missing from that list, because the
+    history may not even have its name any more.
+    """
     if shown.outline is None or count_author_keys(plan, shown.revision) >= shown.outline.author_key_count:
         return plan
     candidates = yield from _filtered(plan.unchecked, lambda key: _change_after(store, key, shown.revision) is not None)
@@ -87,8 +95,10 @@ def with_unknown_keys(store: Store, plan: EditPlan, shown: ShownPlan) -> Steps[E
 
 
 def left_out_by_finished_undo(store: Store, plan: EditPlan, own_revisions: list[int]) -> Steps[EditPlan]:
-    # If a key still needs an edit, and the finished partial undo has not written it, then the undo
-    # has left it out.
+    """The finished partial undo has left out each key that still needs an edit.
+
+    The exception is a key that it has written.
+    """
     unwritten = yield from _filtered(plan.edits, lambda edit: not _is_written_in(store, edit.key, own_revisions))
     return (yield from without_later_changes(store, evolve(plan, edits=unwritten), plan.at))
 
