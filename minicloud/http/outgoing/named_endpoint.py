@@ -89,5 +89,5 @@ def host_endpoint(reactor: Any, host: str, port: int, timeout_s: float) -> Hostn
 
 
 def _too_slow(_outcome: object, _timeout_s: float) -> NoReturn:
-    # ``never_sent`` recognizes ConnectTimeout, but not Deferred's own timeout error.
+    """``never_sent`` recognizes ConnectTimeout, but not Deferred's own timeout error."""
     raise ConnectTimeout
