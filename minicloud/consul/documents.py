@@ -54,8 +54,11 @@ def answer(value: Any, pretty: bool, header_lines: bytes = NO_STORE) -> Response
 
 
 def read_lines(node: Node, index: int, stale: bool) -> bytes:
-    # An index of 0 is sent as 1. Clients send the index back in their next blocking query, and a
-    # query with the index 0 returns immediately, so they would poll in a busy loop.
+    """An index of 0 is sent as 1.
+
+    Clients send the index back in their next blocking query, and a query with the index 0 returns
+    immediately, so they would poll in a busy loop.
+    """
     return b"X-Consul-Index: %d\r\n%b" % (index or 1, leader_lines(node, stale))
 
 

@@ -32,9 +32,11 @@ _EXPLANATION = b"No key has this name. The header Location has the path without 
 
 
 def cleaned(path: bytes) -> bytes:
-    # ``path`` is the part after ``/v1/kv/``. For example, ``/a//b/../c/`` becomes ``a/c/``. As in
-    # Consul, a trailing slash stays, because it is part of a prefix. Unlike in Consul, ``..``
-    # cannot lead out of ``/v1/kv/``.
+    """``path`` is the part after ``/v1/kv/``.
+
+    For example, ``/a//b/../c/`` becomes ``a/c/``. As in Consul, a trailing slash stays, because it
+    is part of a prefix. Unlike in Consul, ``..`` cannot lead out of ``/v1/kv/``.
+    """
     segments: list[bytes] = []
     for segment in path.split(b"/"):
         if segment == b"..":
@@ -55,8 +57,10 @@ def needs_cleaning(request: KvRequest) -> bool:
 
 
 def means_cleaned_path(store: Store, request: KvRequest, is_prefix: bool) -> bool:
-    # True if the literal path matches no key, and the cleaned one matches keys that the token may
-    # read.
+    """True if the literal path matches no key, and the cleaned one does.
+
+    Only keys that the token may read count as its matches.
+    """
     name = _cleaned_name(request)
     if request.token is not None and not request.token.may_read(name):
         return False
@@ -75,8 +79,10 @@ def _has_keys(store: Store, name: str, is_prefix: bool) -> bool:
 
 
 def refusal(request: KvRequest) -> Problem:
-    # A write is not redirected, because many clients would follow the redirect with a GET, and take
-    # its 200 for a successful write.
+    """A write is not redirected.
+
+    Many clients would follow the redirect with a GET, and take its 200 for a successful write.
+    """
     return Code.BAD_REQUEST(
         f"Nothing was changed: {request.key!r} names no key, but {_cleaned_name(request)!r} does. "
         "Take the doubled slash, /./ or /../ out of the path."
