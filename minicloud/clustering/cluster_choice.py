@@ -139,9 +139,12 @@ class MemberReport:
 
 
 def decide(own: OwnState, reports: Sequence[MemberReport], *, has_announced: bool = True) -> Decision:
-    # ``has_announced`` says whether this node set ``founding`` in its status before it collected
-    # ``reports``. A node must set that flag and then ask the members before it creates a cluster.
-    # So if two nodes try at the same time, at least one of them sees the other's flag.
+    """``has_announced`` says whether this node set ``founding`` in its status in time.
+
+    That means before it collected ``reports``. A node must set that flag and then ask the members
+    before it creates a cluster. So if two nodes try at the same time, at least one of them sees the
+    other's flag.
+    """
     reports = _relevant(own, reports)
     if not own.cluster_id:
         return _decide_empty(own, reports, has_announced)
@@ -395,8 +398,10 @@ def _two_clusters(own: OwnState, finding: str) -> str:
 
 
 def _name(other: MemberReport) -> str:
-    # Everybody may read the status, so the path of the URL is left out: it may contain a secret
-    # that a proxy expects.
+    """Everybody may read the status, so the path of the URL is left out.
+
+    It may contain a secret that a proxy expects.
+    """
     return f"node {other.node_id}" + (f" ({origin_of(other.server)})" if other.server else "")
 
 

@@ -107,8 +107,10 @@ class ForeignClusters:
             self._on_changed()
 
     def _merged(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> ForeignClustersRecord:
-        # A dismissal is final, so all members reach the same result, in whatever order they learn
-        # of the decisions.
+        """A dismissal is final.
+
+        So all members reach the same result, in whatever order they learn of the decisions.
+        """
         known = self.known
         dismissed = tuple(sorted({*known.dismissed, *dismissed}))
         findings = {**found, **known.suspended_for}
@@ -122,8 +124,10 @@ class ForeignClusters:
         )
 
     def begin_search(self, cluster_id: str) -> None:
-        # A node that creates a cluster must then look for foreign ones, because a node in join_url
-        # that is unreachable now may later turn out to be in another cluster.
+        """A node that creates a cluster must then look for foreign ones.
+
+        A node in join_url that is unreachable now may later turn out to be in another cluster.
+        """
         self._save(ForeignClustersRecord(cluster_id, is_searching=True, left=self._record.left))
 
     def end_search(self) -> None:
@@ -140,7 +144,7 @@ class ForeignClusters:
         self.save()
 
     def save(self) -> None:
-        # If the disk is full, the decisions still apply in memory, and a later call writes them.
+        """If the disk is full, the decisions still apply in memory. A later call writes them."""
         with suppress(DiskUnavailable):
             self._save(self._record)
 

@@ -168,8 +168,10 @@ class OnlyVoterCheck:
 
     @property
     def _branch_id(self) -> str:
-        # The name for ``cloudctl dismiss`` changes with our members, so that a dismissal does not
-        # cover all later copies.
+        """The name for ``cloudctl dismiss`` changes with our members.
+
+        That way, a dismissal does not cover all later copies.
+        """
         raft = self._node.raft
         digest = hashlib.sha256(f"{raft.instance_id} {raft.configuration_index}".encode())
         return BRANCH_PREFIX + digest.hexdigest()[:8]

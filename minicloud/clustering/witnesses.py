@@ -142,8 +142,11 @@ class Witnesses:
         self._show(waiting, unconfirmed)
 
     def _is_grace_over(self, refusals: _Refusals) -> bool:
-        # If this node was frozen or cut off, GRACE_S may be over when it returns. The stranger must
-        # not win merely because it is the first to dial, so it also waits for REDIAL_S.
+        """If this node was frozen or cut off, GRACE_S may be over when it returns.
+
+        The stranger must not win merely because it is the first to dial, so it also waits for
+        REDIAL_S.
+        """
         return self._reactor.seconds() >= max(self._node.contact_s + GRACE_S, refusals.first_s + REDIAL_S)
 
     def _accept(self, peer: PeerIdentity, witness: ReportedConfiguration) -> None:
