@@ -38,9 +38,11 @@ def rule_for(rules: Iterable[_Rule], name: str) -> _Rule | None:
 
 
 def complete_limits(rules: Iterable[Rule], prefix: str, versions: int | None, age_s: float | None) -> tuple[int, float]:
-    # A limit that is None stays as it is. If the keys have no rule, or inherit one that keeps
-    # nothing, the default applies instead. For example, if ``logs/`` keeps nothing, an age for
-    # ``logs/audit/`` is meant to keep some versions.
+    """A limit that is None stays as it is.
+
+    If the keys have no rule, or inherit one that keeps nothing, the default applies instead. For
+    example, if ``logs/`` keeps nothing, an age for ``logs/audit/`` is meant to keep some versions.
+    """
     current = rule_for(rules, prefix)
     if current is None or (current.prefix != prefix and not current.versions):
         kept_versions, kept_age_s = DEFAULT_VERSIONS, float(DEFAULT_AGE_S)

@@ -12,8 +12,10 @@ def percentile(ordered: Sequence[float], rank: float) -> float:
 
 
 class Latencies:
-    # Keeps the request count, the longest latency, and an evenly spread sample of the latencies.
-    # When the sample exceeds ``limit``, half of it is dropped, and the sampling rate is halved.
+    """Keeps the request count, the longest latency, and an evenly spread sample of the latencies.
+
+    When the sample exceeds ``limit``, half of it is dropped, and the sampling rate is halved.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit

@@ -24,6 +24,9 @@ def check_service_name(name: str) -> str:
 
 
 def is_name(text: str) -> bool:
-    # If the user forgets an option's value, click uses the next word, which is a prefix or another
-    # option. So text that looks like either is not plausible as the name of a lock or a service.
+    """If the user forgets an option's value, click uses the next word.
+
+    That is a prefix or another option. So text that looks like either is not plausible as the name
+    of a lock or a service.
+    """
     return bool(text) and not text.endswith("/") and not text.startswith("--") and text.isprintable()

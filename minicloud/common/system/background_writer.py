@@ -53,7 +53,10 @@ def wait_for_last_lines() -> None:
 
 
 class BackgroundWriter:
-    # Writes lines in a thread. ``on_dropped(count)`` returns the line that reports dropped lines.
+    """Writes lines in a thread.
+
+    ``on_dropped(count)`` returns the line that reports dropped lines.
+    """
 
     def __init__(self, stream: Any, on_dropped: Callable[[int], str]) -> None:
         self.encoding: str = stream.encoding

@@ -10,12 +10,14 @@ from typing import Any
 
 
 def _find_clock() -> Callable[[], float]:
-    # On Linux and macOS, ``time.monotonic`` stops during a suspend. After waking up, a client could
-    # believe that it still holds an expired lock. It could also retry a request whose outcome the
-    # cluster has forgotten.
-    #
-    # On Windows before Python 3.13, ``time.monotonic`` advances in steps of 16 ms, so a key could
-    # expire one step too early.
+    """On Linux and macOS, ``time.monotonic`` stops during a suspend.
+
+    After waking up, a client could believe that it still holds an expired lock. It could also retry
+    a request whose outcome the cluster has forgotten.
+
+    On Windows before Python 3.13, ``time.monotonic`` advances in steps of 16 ms, so a key could
+    expire one step too early.
+    """
     if sys.platform == "win32":
         return time.perf_counter
     return partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
@@ -25,10 +27,12 @@ monotonic = _find_clock()  # in seconds
 
 
 def make_monotonic(reactor: Any, monotonic: Callable[[], float] = monotonic) -> None:
-    # Twisted's reactors use ``time.time`` for delayed calls (``ReactorBase.seconds``). If the wall
-    # clock were set back, all timers would be late. If it were set forward, they would all fire at
-    # once and start needless elections. Call this before anything measures time. Calls that are
-    # already scheduled keep their remaining delay.
+    """Twisted's reactors use ``time.time`` for delayed calls (``ReactorBase.seconds``).
+
+    If the wall clock were set back, all timers would be late. If it were set forward, they would
+    all fire at once and start needless elections. Call this before anything measures time. Calls
+    that are already scheduled keep their remaining delay.
+    """
     now = reactor.seconds()
     waiting = [(call, call.getTime() - now) for call in reactor.getDelayedCalls()]
     # Assign through vars(), because the type checker does not allow an assignment to a method.

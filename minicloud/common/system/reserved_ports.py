@@ -11,5 +11,8 @@ _WSAEACCES = 10013
 
 
 def is_reserved_port(error: OSError | None) -> bool:
-    # Python translates the error's ``errno`` to EACCES, so only ``winerror`` has Windows' number.
+    """Python translates the error's ``errno`` to EACCES.
+
+    So only ``winerror`` has Windows' number.
+    """
     return getattr(error, "winerror", None) == _WSAEACCES

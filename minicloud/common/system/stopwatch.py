@@ -12,8 +12,11 @@ T = TypeVar("T")
 
 
 class Stopwatch:
-    # Runs only while one of its timed functions runs. These must not call each other. With an open
-    # ``run_queue``, it leaves out the waits for the processor.
+    """Runs only while one of its timed functions runs.
+
+    These must not call each other. With an open ``run_queue``, it leaves out the waits for the
+    processor.
+    """
 
     def __init__(self, now: Callable[[], float], run_queue: RunQueue | None = None) -> None:
         self._now = now

@@ -23,9 +23,12 @@ def plain_socket(transport: object) -> socket.socket | None:
 
 @implementer(IPullProducer)
 class DirectWriter:
-    # Replaces the writing side of a TCP transport. If the socket is full, the unsent bytes and all
-    # later writes go to the transport as a backlog. This object then registers as the transport's
-    # pull producer, so that the transport tells it when the backlog has been sent.
+    """Replaces the writing side of a TCP transport.
+
+    If the socket is full, the unsent bytes and all later writes go to the transport as a backlog.
+    This object then registers as the transport's pull producer, so that the transport tells it when
+    the backlog has been sent.
+    """
 
     def __init__(self, tcp: Any, own_socket: socket.socket) -> None:
         self._tcp = tcp

@@ -32,8 +32,10 @@ def verified_chain(tls: TlsObject) -> list[bytes]:
 
 
 def _matches_only_by_common_name(tls: TlsObject) -> bool:
-    # OpenSSL matches the host with the common name, despite alternative names, if none of those is
-    # a DNS name, as in a certificate for an IP address.
+    """OpenSSL may match the host with the common name, despite alternative names.
+
+    It does so if none of those is a DNS name, as in a certificate for an IP address.
+    """
     host = tls.server_hostname
     if host is None or ip_version(host) is not None:
         return False
