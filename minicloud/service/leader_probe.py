@@ -32,8 +32,10 @@ _log = Logger(namespace="minicloud.service.leader_reach")  # Users' log filters 
 
 
 class LeaderProbe:
-    # Keeps the node's condition LEADER_UNREACHABLE set for as long as the leader is unreachable.
-    # ``scheme`` is "http" or "https". ``look_up`` starts a DNS lookup (see HostNames.refresh).
+    """Keeps the node's condition LEADER_UNREACHABLE set for as long as the leader is unreachable.
+
+    ``scheme`` is "http" or "https". ``look_up`` starts a DNS lookup (see HostNames.refresh).
+    """
 
     def __init__(
         self, node: Node, sender: Sender, reactor: IReactorTime, scheme: str, look_up: Callable[[str], object]

@@ -24,7 +24,10 @@ _log = Logger(namespace="minicloud.service.event_loop")  # Users' log filters kn
 
 
 class _Soon:
-    # A call at the end of a turn. It has only the methods of IDelayedCall that Raft's driver uses.
+    """A call at the end of a turn.
+
+    It has only the methods of IDelayedCall that Raft's driver uses.
+    """
 
     __slots__ = ("function",)
 

@@ -73,8 +73,10 @@ class Heap:
         self._sweeping.stop()
 
     def _sweep(self) -> None:
-        # All blocks are freed in the same turn of the reactor. Otherwise, new values would find no
-        # hole meanwhile, and the heap would grow with each sweep.
+        """All blocks are freed in the same turn of the reactor.
+
+        Otherwise, new values would find no hole meanwhile, and the heap would grow with each sweep.
+        """
         libc = self._libc
         heap_end = libc.sbrk(0)
         until_s = time.thread_time() + MAX_SWEEP_S
@@ -91,8 +93,10 @@ class Heap:
             libc.free(block)
 
     def _drop_pages(self, block: int, size_bytes: int) -> None:
-        # Drop only the pages that lie wholly within the block. The others hold its neighbours'
-        # data, too.
+        """Drop only the pages that lie wholly within the block.
+
+        The others hold its neighbours' data, too.
+        """
         begin = (block // mmap.PAGESIZE + 1) * mmap.PAGESIZE
         end = (block + size_bytes) // mmap.PAGESIZE * mmap.PAGESIZE
         self._libc.madvise(begin, end - begin, _MADV_DONTNEED)

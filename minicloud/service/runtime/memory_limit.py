@@ -45,7 +45,10 @@ def has_address_limit() -> bool:
 
 
 def _cgroup_limits(root: Path) -> Iterator[int]:
-    # Yield the limits of our cgroup and its ancestors, in versions 1 and 2 (cgroups(7), proc(5)).
+    """Yield the limits of our cgroup and its ancestors, in versions 1 and 2.
+
+    See cgroups(7) and proc(5).
+    """
     groups: dict[str, str] = {}
     for _number, controllers, group in re.findall(r"^(\d+):([^:\n]*):(.*)$", _read(root / "proc/self/cgroup"), re.M):
         if not controllers or "memory" in controllers.split(","):
@@ -125,8 +128,10 @@ if sys.platform == "win32":
     _LIMIT_JOB_MEMORY = 0x200
 
     def _system_limits() -> Iterator[int]:
-        # Yield the machine's memory, the address space, and the limits of the job object. Windows
-        # containers are job objects.
+        """Yield the machine's memory, the address space, and the limits of the job object.
+
+        Windows containers are job objects.
+        """
         kernel = ctypes.WinDLL("kernel32")
         status = _MemoryStatus(ctypes.sizeof(_MemoryStatus))
         job = _JobLimits()

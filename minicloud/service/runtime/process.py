@@ -110,9 +110,11 @@ def reopen_on_signals(reactor: Any, file: LogFile | None, on_hangup: Callable[[]
 
 
 class EndingSignals:
-    # Replaces the reactor's own handlers, so that a graceful stop ends with status 0. With those,
-    # the signal would kill the process after the shutdown. ``stop`` is called once, in the reactor
-    # thread. ``exit_at_once`` ends the process with the given status.
+    """Replaces the reactor's own handlers, so that a graceful stop ends with status 0.
+
+    With those, the signal would kill the process after the shutdown. ``stop`` is called once, in
+    the reactor thread. ``exit_at_once`` ends the process with the given status.
+    """
 
     def __init__(
         self, reactor: Any, stop: Callable[[], object], exit_at_once: Callable[[int], object] = os._exit

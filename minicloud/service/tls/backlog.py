@@ -38,8 +38,10 @@ class _WaitingClient(NamedTuple):
 
 
 class TlsBacklog:
-    # Takes the place of the listening socket in a Twisted ``port``. Each waiting client needs a
-    # file descriptor, so no more than ``free_connections()`` wait here.
+    """Takes the place of the listening socket in a Twisted ``port``.
+
+    Each waiting client needs a file descriptor, so no more than ``free_connections()`` wait here.
+    """
 
     def __init__(self, reactor: IReactorTime, port: Any, free_connections: Callable[[], int]) -> None:
         self._reactor = reactor

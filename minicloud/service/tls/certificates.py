@@ -99,13 +99,18 @@ class Chain:
 
     @property
     def authority_expiry(self) -> CertificateExpiry | None:
-        # None if the CA that signed the chain is not in ``authorities``. The other CAs in the file
-        # are ignored, because this node's certificate does not depend on them.
+        """None if the CA that signed the chain is not in ``authorities``.
+
+        The other CAs in the file are ignored, because this node's certificate does not depend on
+        them.
+        """
         return CertificateExpiry.of(issuer) if (issuer := self._issuer()) else None
 
     def _issuer(self) -> list[x509.Certificate]:
-        # Return a list with the latest-expiring certificate of the CA that signed the chain. The
-        # list is empty if that CA is not in ``authorities``.
+        """Return a list with the latest-expiring certificate of the CA that signed the chain.
+
+        The list is empty if that CA is not in ``authorities``.
+        """
         issuers = [each for each in self.authorities if any(_has_issued(each, own) for own in self.certificates)]
         return sorted(issuers, key=lambda each: each.not_valid_after_utc)[-1:]
 
@@ -172,8 +177,10 @@ def names_node(node_id: str, certificate: x509.Certificate) -> bool:
 
 
 def names_host(address: Address, certificate: x509.Certificate) -> bool:
-    # Like HTTPS clients, we match each name in the certificate separately. So one malformed name
-    # does not keep the other names from matching.
+    """Like HTTPS clients, we match each name in the certificate separately.
+
+    So one malformed name does not keep the other names from matching.
+    """
     names = _extension(certificate, x509.SubjectAlternativeName)
     if names is None:
         return False
@@ -192,8 +199,11 @@ def _matches_host(name: str, host: str) -> bool:
 
 
 def _parse_authorities(pems: Sequence[bytes]) -> list[x509.Certificate]:
-    # Skip what ``cryptography`` cannot parse. Some public CAs have the serial number 0. OpenSSL
-    # accepts them, but ``cryptography`` warns that it will refuse them in a future version.
+    """Skip what ``cryptography`` cannot parse.
+
+    Some public CAs have the serial number 0. OpenSSL accepts them, but ``cryptography`` warns that
+    it will refuse them in a future version.
+    """
     parsed = []
     with warnings.catch_warnings(action="ignore", category=CryptographyDeprecationWarning):
         for pem in pems:
@@ -209,8 +219,10 @@ def _extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Extens
 
 
 def _allows(certificate: x509.Certificate, usage: x509.ObjectIdentifier) -> bool:
-    # Without extendedKeyUsage, all usages are allowed. With it, the usage must be listed: OpenSSL
-    # does not accept ``anyExtendedKeyUsage`` in its place.
+    """Without extendedKeyUsage, all usages are allowed.
+
+    With it, the usage must be listed: OpenSSL does not accept ``anyExtendedKeyUsage`` in its place.
+    """
     allowed = _extension(certificate, x509.ExtendedKeyUsage)
     return allowed is None or usage in allowed
 

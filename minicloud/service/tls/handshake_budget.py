@@ -23,9 +23,11 @@ MAX_BALANCE_S = 1.0 * TLS_HANDSHAKE_SHARE
 
 
 class Stopwatch(ContextDecorator):
-    # Reports how long a block takes. Most steps of a handshake end with SSLWantReadError.
-    # ``contextmanager`` would throw each of these into a generator, which makes a new connection
-    # measurably slower.
+    """Reports how long a block takes.
+
+    Most steps of a handshake end with SSLWantReadError. ``contextmanager`` would throw each of
+    these into a generator, which makes a new connection measurably slower.
+    """
 
     def __init__(self, now: Callable[[], float], report: Callable[[float], None]) -> None:
         self._now = now
