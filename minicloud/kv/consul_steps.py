@@ -6,14 +6,14 @@ with ``acquire``, has one.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from itertools import islice
 
 from attrs import define, field
 from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_DELETED_KEYS, ConsulSteps, Step
-from minicloud.kv.leases import Leases
+from minicloud.kv.keyspace import Keyspace
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.outcomes import NoLease, StepFailure, StepProblem, StepsDone
 from minicloud.kv.ranges import KeyRange
@@ -31,9 +31,7 @@ class StepTaker:
     record.
     """
 
-    _get: Callable[[str], Record | None]
-    _items: Callable[[KeyRange], Iterator[tuple[str, Record]]]
-    _leases: Leases
+    _keys: Keyspace
     _write: Callable[[str, Record | None, bytes, RecordExtras], Record]
     _delete: Callable[[str, Record], None]
     _results: list[tuple[int, str, Record | None]] = field(factory=list, init=False)
@@ -47,7 +45,7 @@ class StepTaker:
         """
         failures = []
         for number, step in enumerate(command.steps):
-            old = self._get(step.key)
+            old = self._keys.get(step.key)
             problem = self._problem(step, old) or self._carry_out(number, step, old)
             if problem is not None:
                 failures.append(StepFailure(number, problem, old))
@@ -71,9 +69,9 @@ class StepTaker:
         return None
 
     def _lock_problem(self, step: Step, old: Record | None) -> StepProblem | None:
-        if self._leases.is_delayed(step.key):
+        if self._keys.leases.is_delayed(step.key):
             return "delayed"
-        if (refusal := self._leases.refusal(step.session, step.key)) is not None:
+        if (refusal := self._keys.leases.refusal(step.session, step.key)) is not None:
             return "no_session" if isinstance(refusal, NoLease) else "too_many_keys"
         # Treat any key with a ttl as held. It may be a lock of minicloud's own API, and some
         # clients do not mark their locks as such.
@@ -83,13 +81,15 @@ class StepTaker:
         verb = step.verb
         key = step.key
         if verb in ("set", "cas", "lock", "unlock"):
+            if self._keys.is_held_lock(old):
+                return "is_lock"
             extras = self._extras_after(step, extras_of(old))
             if old is None or old.ttl_ms or old.value != step.value or replace(extras_of(old), held_since=0) != extras:
                 old = self._write(key, old, step.value, extras)
             self._results.append((number, key, old))
             return None
         if verb in ("delete-tree", "get-tree"):
-            found = list(islice(self._items(KeyRange(key)), max(0, MAX_TREE_KEYS + 1 - self._tree_keys)))
+            found = list(islice(self._keys.items(KeyRange(key)), max(0, MAX_TREE_KEYS + 1 - self._tree_keys)))
             self._tree_keys += len(found)
             if self._tree_keys > MAX_TREE_KEYS:
                 return "too_many_keys"
@@ -112,7 +112,7 @@ class StepTaker:
         if step.verb == "lock":
             lock_index = old.lock_index if old.lease == step.session else old.lock_index + 1
             return RecordExtras(
-                step.session, self._leases.hold_of(step.session), flags=step.flags, lock_index=lock_index
+                step.session, self._keys.leases.hold_of(step.session), flags=step.flags, lock_index=lock_index
             )
         if step.verb == "unlock":
             return RecordExtras(flags=step.flags, lock_index=old.lock_index)

@@ -48,6 +48,11 @@ export function isLock(item) {
   return Boolean(item.lock || item.queue);
 }
 
+/** Whether only the holder can write the key. That is so for a lock from /locks, but not for a Consul session's. */
+export function isReservedForHolder(item) {
+  return Boolean(item.lock) && !item.lease;
+}
+
 function tiesOf(item) {
   if (!isLock(item)) return item.lease ? `This key is on lease ${item.lease}. It is deleted when that lease ends.` : "";
   const holder = item.queue ? `, held by ${holderOf(item.queue)}` : "";
@@ -62,6 +67,7 @@ export function warningFor(item, isDelete, keepsLock = true) {
 function tieWarning(item, isDelete, keepsLock) {
   if (!isLock(item)) return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";
   if (isDelete) return `${tiesOf(item)} Another client can then take it, while the holder may still be working. A job of “cloudctl lock” is ended.`;
+  if (isReservedForHolder(item)) return `${tiesOf(item)} Only its holder can change it, so save your value under another name.`;
   return `${tiesOf(item)} ${keepsLock ? "The holder keeps it, but may rely on its value." : "Overwriting replaces the holder’s value and expiry."}`;
 }
 

@@ -7,7 +7,7 @@ import { editableText, formatsOf, needsMask, present } from "./formats.js";
 import { showLastChange } from "./history.js";
 import { showKey, showText } from "./names.js";
 import { showPart } from "./panel.js";
-import { showTies } from "./ties.js";
+import { isReservedForHolder, showTies } from "./ties.js";
 import { mayWrite, onRights, reaches } from "../rights.js";
 import { serial, size } from "../text.js";
 import { followSwitch } from "../values/masks.js";
@@ -57,7 +57,8 @@ function chosenFormat() {
 /** Hides the buttons for what the token may not do with the current key. */
 function offerActions() {
   if (current === null) return;
-  for (const id of ["edit", "delete", "edit-hint"]) $(id).hidden = !mayWrite(current.key);
+  $("delete").hidden = !mayWrite(current.key);
+  for (const id of ["edit", "edit-hint"]) $(id).hidden = $("delete").hidden || isReservedForHolder(current);
   const isPermanent = !current.expiresAt && !current.lease && !current.lock;
   // To POST /copy, a name that ends with a slash means the whole folder.
   for (const id of ["key-copy", "key-compare"]) $(id).hidden = !isPermanent || current.key.endsWith("/");

@@ -272,6 +272,8 @@ class Model:
                     self._set(key, None)
                 return DeletePrefixDone(revision, len(deleted), more=found != deleted)
             case PutMany(puts):
+                if conflict := next(filter(None, (self._held(put[0]) for put in puts)), None):
+                    return conflict
                 last = {put[0]: (*put, flags) for put, flags in zip_longest(puts, command.flags, fillvalue=0)}
                 for key, value, ttl_ms, flags in last.values():
                     self._put(revision, key, value, ttl_ms, replace(self._session(key), flags=flags))
@@ -313,6 +315,13 @@ class Model:
             return Conflict(written, "changed", now[written].revision)
         return None if then == now else Conflict(guard.prefix, "changed", None)
 
+    def _held(self, key: str) -> Conflict | None:
+        """Return the refusal of a write to a key that was taken as a lock. Up to format 9, there is none."""
+        record = self._records.get(key)
+        return (
+            Conflict(key, "held", record.revision) if extras_of(record).ticket and self.history.format >= 10 else None
+        )
+
     def _lost(self, fence: Fence) -> FenceLost | None:
         lock = self._records.get(fence.key)
         created = None if lock is None else lock.create_revision
@@ -324,7 +333,9 @@ class Model:
         succeeded = all(map(self._holds, command.conditions))
         before, results = dict(self._records), []
         for position, operation in enumerate(command.then if succeeded else command.otherwise):
-            result = self._operate(revision, operation)
+            is_own_lock = command.fence is not None and command.fence.key == operation.key and self._held(operation.key)
+            inherits_fence = is_own_lock and isinstance(operation, Put) and operation.fence is None
+            result = self._operate(revision, replace(operation, fence=command.fence) if inherits_fence else operation)
             if not isinstance(result, PutDone | DeleteDone | AddDone | GetDone):
                 self._records = before
                 return TransactionFailed(position, succeeded, result)
@@ -348,25 +359,31 @@ class Model:
         if operation.fence is not None and (lost := self._lost(operation.fence)):
             return lost
         if isinstance(operation, Add):
-            return self._add(revision, operation, old)
+            return self._held(operation.key) or self._add(revision, operation, old)
         if not _is_met(operation.precondition, old):
             return PreconditionNotMet(None if old is None else old.revision)
         if isinstance(operation, Put):
-            key, lease, fence = operation.key, operation.lease, operation.fence
-            if operation.keep == "all" and old is not None:
-                self._set(key, replace(old, value=operation.value, revision=revision, version=old.version + 1))
-                return PutDone(revision, created=False)
-            if lease and not self._is_live(lease):
-                return NoLease(lease)
-            extras = self._attached(lease) if lease else self._session(key)
-            if operation.ttl_ms and fence is not None and fence.key == key:
-                extras = replace(extras, ticket=extras_of(old).ticket)
-            if operation.keep:
-                extras = replace(extras, flags=extras_of(old).flags)
-            self._put(revision, key, operation.value, operation.ttl_ms, extras)
-            return PutDone(revision, created=old is None)
+            return self._store_value(revision, operation, old)
         self._set(operation.key, None)
         return DeleteDone(revision, deleted=old is not None)
+
+    def _store_value(self, revision: int, operation: Put, old: Record | None) -> Outcome:
+        key, lease = operation.key, operation.lease
+        is_holder = operation.fence is not None and operation.fence.key == key
+        if not (is_holder and (operation.ttl_ms or operation.keep == "all")) and (conflict := self._held(key)):
+            return conflict
+        if operation.keep == "all" and old is not None:
+            self._set(key, replace(old, value=operation.value, revision=revision, version=old.version + 1))
+            return PutDone(revision, created=False)
+        if lease and not self._is_live(lease):
+            return NoLease(lease)
+        extras = self._attached(lease) if lease else self._session(key)
+        if operation.ttl_ms and is_holder:
+            extras = replace(extras, ticket=extras_of(old).ticket)
+        if operation.keep:
+            extras = replace(extras, flags=extras_of(old).flags)
+        self._put(revision, key, operation.value, operation.ttl_ms, extras)
+        return PutDone(revision, created=old is None)
 
     def _put(self, revision: int, key: str, value: bytes, ttl_ms: int, extras: RecordExtras = NO_EXTRAS) -> None:
         old = self._records.get(key)
@@ -524,15 +541,18 @@ class Model:
         """Return the first of the verb's conditions that does not hold."""
         holder, is_at_index = extras_of(old).lease, old is not None and old.revision == step.index
         exists = {"missing": old is not None}
+        is_no_lock = {"is_lock": not self._held(step.key)}
         conditions = {
-            "cas": {"missing": old is not None or not step.index, "other_index": old is None or is_at_index},
+            "set": is_no_lock,
+            "cas": {"missing": old is not None or not step.index, "other_index": old is None or is_at_index}
+            | is_no_lock,
             "delete-cas": {"other_index": old is None or is_at_index},
             "lock": {
                 "delayed": step.key not in self._delayed,
                 "no_session": self._is_live(step.session),
                 "held": holder in (0, step.session) and not (old and old.ttl_ms),
             },
-            "unlock": exists | {"not_held": holder == step.session != 0},
+            "unlock": exists | {"not_held": holder == step.session != 0} | is_no_lock,
             "get": exists,
             "check-index": exists | {"other_index": is_at_index},
             "check-session": exists | {"not_held": holder == step.session},

@@ -29,9 +29,9 @@ def may_be_forgotten(request: ClientRequest, refusal: ProblemDetails) -> bool:
     """Return whether a refusal's reason can go away, and the store may not remember the refusal."""
     if not request.has_idempotency_key:
         return False
-    if refusal.code == "too_many":  # On other routes, the store itself checks the limit.
+    if refusal.code in ("too_many", "conflict"):  # On other routes, the store itself refuses.
         return request.target.startswith(("/apply", "/copy", "/undo", "/leases"))
-    return refusal.code in ("conflict", "key_not_found", "not_kept", "store_full")
+    return refusal.code in ("key_not_found", "not_kept", "store_full")
 
 
 def can_make_final(request: ClientRequest) -> bool:

@@ -149,7 +149,7 @@ async def test_an_edit_keeps_the_lease_and_the_flags(browser: Browser, node: Nod
 
 @pytest.mark.always
 @pytest_twisted.ensureDeferred
-async def test_a_lock_is_shown_survives_an_edit_and_is_released_only_from_its_holder(
+async def test_a_lock_is_shown_cannot_be_edited_and_is_released_only_from_its_holder(
     browser: Browser, node: Node
 ) -> None:
     fence = send(node, "POST", "/locks/job?ttl=1h", MARKUP.encode())["fence"]
@@ -160,8 +160,7 @@ async def test_a_lock_is_shown_survives_an_edit_and_is_released_only_from_its_ho
     await page.until_text("ties", f"held by “{MARKUP}”. Waiting: 1 (worker).")
     await keys.delete("Not deleted", answer="no")
     assert "may still be working. A job of “cloudctl lock” is ended." in await page.text("question-warning")
-    await keys.edit("ann")
-    assert stored(node, "job")["lock"]
+    assert await page.evaluate("document.getElementById('edit').hidden")
     send(node, "DELETE", "/locks/job?ticket=a")
 
     await page.click("to-locks")

@@ -142,6 +142,7 @@ def test_the_refusal_of_a_write_without_a_body_is_always_made_final(network, kv,
     [
         (lambda kv: kv.add("a"), problem(409, "not_a_number"), Conflict),
         (lambda kv: kv.put("a", "1", lease=7), problem(409, "too_many"), Conflict),
+        (lambda kv: kv.add("a-held-lock"), CONFLICT, Conflict),
         (lambda kv: kv.undo("a", partial=True, fence="job:1"), problem(412, "fence_lost"), LockLost),
         (lambda kv: kv.undo("a", partial=True), CONFLICT, OutcomeUnknown),
         (lambda kv: kv.undo(prefix="app/"), CONFLICT, OutcomeUnknown),

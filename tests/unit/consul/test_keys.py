@@ -4,7 +4,7 @@ from minicloud.common.limits import MAX_PAGE_ITEMS
 from minicloud.kv import store
 from minicloud.kv.commands import ConsulSteps, Delete, Put, Step
 from minicloud.kv.store import Store
-from tests.unit.consul.client import document, error, has_response, index_of
+from tests.unit.consul.client import document, error, has_response, index_of, operation
 
 
 def test_both_interfaces_see_the_same_key(consul):
@@ -149,3 +149,23 @@ def test_flags_come_back_from_an_export_and_from_a_backup(consul, out, back):
     consul.delete("kv/a")
     assert consul.world.ask("POST", back, lines, saved).code == 200
     assert consul.entry("a")["Flags"] == 2**64 - 1
+
+
+def test_a_lock_of_our_own_api_refuses_a_write_but_not_a_delete(consul):
+    index = consul.world.ask("POST", "/locks/job?ttl=1m", body=b"holder").json["revision"]
+    for query in ("", "?flags=1", f"?cas={index}"):
+        status, text = error(consul.ask("PUT", f"kv/job{query}", b"precious"))
+        assert (status, "it is a lock" in text) == (409, True)
+    failed = document(consul.ask("PUT", "txn", [operation("set", "a", b"1"), operation("set", "job", b"2")]), 409)
+    assert [each["OpIndex"] for each in failed["Errors"]] == [1]
+    for query in ("cas=0", f"acquire={consul.session()}"):
+        assert consul.put(f"kv/job?{query}", b"precious") is False
+    assert (consul.world.value("job"), consul.world.value("a")) == (b"holder", None)
+    assert consul.delete("kv/job") is True
+
+
+@pytest.mark.parametrize("behavior", ["release", "delete"])
+def test_the_lock_of_a_session_stays_writable(consul, behavior):
+    assert consul.put(f"kv/job?acquire={consul.session(Behavior=behavior, LockDelay='0s')}", b"holder") is True
+    assert consul.put("kv/job", b"by consul") is True
+    consul.world.put("job", b"by us")

@@ -24,14 +24,15 @@ def held(world):
 
 
 def locked(world):
-    world.ask("POST", "/locks/k?ttl=1h", body=b"old")
+    """Return the parameter with the fence, which a write to the lock needs."""
+    return "&fence=" + world.ask("POST", "/locks/k?ttl=1h", body=b"old").json["fence"]
 
 
 @pytest.mark.parametrize("create", [leased, held, locked])
 def test_only_the_value_changes(world, create):
-    create(world)
+    fence = create(world) or ""
     before = world.node().store.get("k")
-    assert world.ask("PUT", "/kv/k?keep=all", body=b"new").json["created"] is False
+    assert world.ask("PUT", f"/kv/k?keep=all{fence}", body=b"new").json["created"] is False
     after = world.node().store.get("k")
     assert (after.value, after.version) == (b"new", before.version + 1)
     assert (after.extras, after.ttl_ms, after.ttl_revision) == (before.extras, before.ttl_ms, before.ttl_revision)
