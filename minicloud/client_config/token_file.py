@@ -25,8 +25,10 @@ def read_token_file(path: str) -> str:
 
 
 def _token_in(text: str) -> str:
-    # Return the first token, or "" if the text is not valid. The file may hold several tokens, as a
-    # node's ``auth_token_file`` does. Raises BadInput.
+    """Return the first token, or "" if the text is not valid.
+
+    The file may hold several tokens, as a node's ``auth_token_file`` does. Raises BadInput.
+    """
     tokens = [first_of(each) for each in secrets_in(text, "auth_token")]
     if not tokens and text.lstrip().startswith("#"):
         # The file seems to hold only a comment. But a token may begin with #, so treat it as a

@@ -87,9 +87,11 @@ def _without_foreign_status(node: Observed) -> Observed:
 
 
 def _leader_among(members: Sequence[Observed]) -> Observed | None:
-    # Go through the members, highest term first, and return the first leader that one of them
-    # names. Skip a leader that is reported as unhealthy, or that says it no longer leads. Also skip
-    # a leader that does not respond, unless it is reported as healthy.
+    """Go through the members, highest term first, and return the first leader that one names.
+
+    Skip a leader that is reported as unhealthy, or that says it no longer leads. Also skip a leader
+    that does not respond, unless it is reported as healthy.
+    """
     by_id = {node.node_id: node for node in members}
     for node in sorted(members, key=lambda node: -node.status.term):
         leader = by_id.get(node.status.leader_id or "")

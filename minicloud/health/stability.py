@@ -172,8 +172,10 @@ def _step_for(stalls: Sequence[StallDocument]) -> str:
 
 
 def _unequal_timeouts(cluster: ClusterHealth) -> Iterator[Verdict]:
-    # Yield a finding if a member would give up on a voter's heartbeats too soon. Every voter
-    # counts, because it may lead next.
+    """Yield a finding if a member would give up on a voter's heartbeats too soon.
+
+    Every voter counts, because it may lead next.
+    """
     slowest = max(cluster.voters, key=lambda node: node.status.heartbeat_ms or 0, default=None)
     if slowest is None:
         return

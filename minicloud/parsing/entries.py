@@ -90,9 +90,11 @@ def _from_unusual_line(text: bytes) -> ImportedKey:
 
 
 def _is_flat(text: bytes) -> bool:
-    # Return whether a line is an object with only a few fields, none of them a list or an object.
-    # The quotes are counted before the line is decoded. Decoding merges repeated fields, so it
-    # would not reveal a line that repeats one field very many times.
+    """Return whether a line is an object with only a few fields, none of them a list or an object.
+
+    The quotes are counted before the line is decoded. Decoding merges repeated fields, so it would
+    not reveal a line that repeats one field very many times.
+    """
     max_fields = len(_FIELDS + _RARE_FIELDS + _IGNORED_FIELDS)
     max_quotes = 4 * max_fields  # two for a name, and two for a value
     if text.count(b'"') > max_quotes:
