@@ -14,7 +14,7 @@ from tests.sim.world import World
 
 PREVIOUS_FORMAT = FORMAT - 1
 
-NEW_COMMAND = CreateToken("shop", bytes(32), created_ms=1, known_since_ms=1)
+NEW_COMMAND = CreateToken("ann", bytes(32), admin=True)
 """A command that needs the newest format."""
 
 

@@ -5,7 +5,7 @@ The resources are leases, places in the queues of locks, and remembered outcomes
 
 Once 90 % of a capacity is used, a token gets more only while it holds less than what is still free.
 So a token that has filled the 90 % gets nothing more. Other tokens can continue, but none of them
-can take all that is left. The administrator is not limited. The leader checks this rule before it
+can take all that is left. ``auth_token`` is not limited. The leader checks this rule before it
 proposes a command.
 
 An example, with a capacity of 1,000 leases. One token leaks leases, and is stopped at 900. A second

@@ -8,7 +8,8 @@ An unapplied removal is no reason to refuse a command: the entry may be lost, or
 that removes nothing. The token is *in doubt* until the entry is applied, and its commands wait.
 
 The same holds for an edit, a rotation and the end of a grace. After an edit, the leader checks the
-command against the new rights.
+command against the new rights. A change of members is no command, so ``ConfigurationChanges`` makes
+the same checks for the token of an administrator.
 """
 
 from __future__ import annotations

@@ -13,9 +13,11 @@ from minicloud.kv.commands import (
     Leave,
     Put,
     RevokeToken,
+    RotateToken,
     Stamped,
 )
 from minicloud.kv.history.versions import UNATTRIBUTED
+from minicloud.kv.outcomes import TokenDone
 from minicloud.kv.tokens import Token
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.errors import NodeError, NodeStopping, TokenGone
@@ -143,6 +145,29 @@ def test_of_one_drain_only_the_commands_ahead_of_the_revocation_are_carried_out(
     leader.run()
     assert list(map(kinds, behind)) == [[TokenGone], [TokenGone]]
     assert leader.node.store.get("k").value == b"ahead"
+
+
+def by_administrator(leader):
+    propose_directly(leader.world, CreateToken("ann", b"a" * 32, admin=True))
+    return ByToken(token=leader.node.store.tokens.get("ann"), check=lambda store, token, command: None)
+
+
+def test_a_revocation_by_a_token_is_as_final_as_any_other():
+    leader = Leader()
+    ann = by_administrator(leader)
+    commands = [(REVOKE, ann), (WRITE, leader.by_token), (RevokeToken("ann"), ann), (WRITE, ann)]
+    outcomes = [leader.submit(*each) for each in commands]
+    leader.run()
+    assert list(map(kinds, outcomes)) == [[TokenDone], [TokenGone], [TokenDone], [TokenGone]]
+
+
+def test_a_rotation_does_not_overtake_the_leases_that_its_token_ends():
+    leader = Leader()
+    ann = by_administrator(leader)
+    ending = leader.submit(Expire(leases=((1, 1),)), ann)
+    rotation = leader.submit(RotateToken("ann", b"b" * 32), precondition=LeaderPrecondition(lambda: None, ["t"], ["t"]))
+    leader.run()
+    assert ending[0].revision < rotation[0].revision
 
 
 def test_a_command_waits_for_an_uncommitted_revocation_until_its_timeout():
