@@ -11,7 +11,10 @@ import subprocess
 from typing import Any
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
+from minicloud.cli.display import secret_patterns
 from minicloud.cli.display.secret_patterns import is_secret_key, secrets_in
 from tests.support.processes import START_LIMIT_S, TOP
 from tests.support.secret_examples import PLAIN_KEYS, SECRET_KEYS, VALUES, MarkedValue
@@ -60,8 +63,7 @@ def test_secret_parts_of_values_in_the_dashboard() -> None:
         assert example.marked_at([(part["start"], part["end"]) for part in parts]) == example.value
 
 
-@pytest.mark.thorough
-def test_both_agree_on_mixtures_of_the_examples() -> None:
+def mixtures_of_the_examples(count: int) -> list[str]:
     chance = random.Random(1)
     examples = [re.findall(r"\w+|\W", example.text) for example in VALUES if example.text]
 
@@ -70,7 +72,37 @@ def test_both_agree_on_mixtures_of_the_examples() -> None:
         start = chance.randrange(len(words))
         return "".join(words[start : start + chance.randint(1, 12)])
 
-    texts = ["".join(excerpt() for _ in range(5)) for _ in range(3000)]
+    return ["".join(excerpt() for _ in range(5)) for _ in range(count)]
+
+
+def test_the_shortcuts_for_long_texts_hide_no_secret(monkeypatch: pytest.MonkeyPatch) -> None:
+    texts = [example.text for example in VALUES] + mixtures_of_the_examples(1000)
+    found = []
+    for long_text in (0, 10**9):
+        monkeypatch.setattr(secret_patterns, "_LONG_TEXT", long_text)
+        found.append({text: secrets_in("setting", text) for text in texts})
+    assert found[0] == found[1]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("shape", [each for each in secret_patterns._SECRETS_BY_SHAPE if each.clues])
+def test_each_match_of_a_shape_has_one_of_its_clues(shape) -> None:
+    @settings(max_examples=30)
+    @given(st.from_regex(shape.pattern, fullmatch=True))
+    def check(text: str) -> None:
+        assert any(re.search(clue, text, re.ASCII) for clue in shape.clues)
+
+    check()
+
+
+def test_a_long_text_without_a_suspicious_name_is_not_read_field_by_field(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(secret_patterns, "_FIELD", None)
+    assert secrets_in("setting", json.dumps([{"id": number, "host": "db"} for number in range(100)])) == []
+
+
+@pytest.mark.thorough
+def test_both_agree_on_mixtures_of_the_examples() -> None:
+    texts = mixtures_of_the_examples(3000)
     found = evaluate(f"{json.dumps(texts)}.map((text) => secretsIn('setting', text))")
     for text, parts in zip(texts, found, strict=True):
         assert [span._asdict() for span in secrets_in("setting", text)] == parts, text
