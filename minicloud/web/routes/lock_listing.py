@@ -85,11 +85,12 @@ def _reads_prefix(token: Token, request: KvRequest[ListLocksOptions]) -> None:
 @route("GET", "/locks", Access.READER, options=ListLocksOptions, returns=LocksDocument, rights=_reads_prefix)
 def list_locks(site: Site, request: KvRequest[ListLocksOptions]) -> Result:
     """List the locks that were taken through /locks or with a session, and their waiters."""
-    build = partial(_page, site.node, request.options)
+    build = partial(_page, site.node, request)
     return read(site.node, request, request.options, partial(lazy_json, build))
 
 
-def _page(node: Node, options: ListLocksOptions) -> bytes:
+def _page(node: Node, request: KvRequest[ListLocksOptions]) -> bytes:
+    options = request.options
     queues = node.store.queues
     wanted = options.limit + 1
     held = [key for key, _ in islice(queues.held.items(KeyRange(options.prefix, after=options.cursor)), wanted)]
@@ -97,6 +98,7 @@ def _page(node: Node, options: ListLocksOptions) -> bytes:
     keys = nsmallest(wanted, {*held, *awaited})
     owners = Owners(node.store)
     shown = [_document(node, owners, key) for key in keys[: options.limit]]
+    request.shown = [(lock.key, False) for lock in shown if lock.holder is not None]
     document = LocksDocument(shown, node.store.revision, shown[-1].key if len(keys) == wanted else None)
     return json_line(document)
 

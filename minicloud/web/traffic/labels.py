@@ -7,6 +7,7 @@ prefix is the only text that is copied from it. The rest of a label comes from f
 from __future__ import annotations
 
 import re
+from typing import Any
 from urllib.parse import unquote
 
 from minicloud.common.json_lines import MAX_INT
@@ -15,7 +16,7 @@ from minicloud.http.counts import METHOD_LABELS, OTHER_METHOD
 from minicloud.http.messages import UNMATCHED, Request
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_QUERY_BYTES
-from minicloud.web.request import KvRequest
+from minicloud.web.request import KeyOrPrefix, KvRequest
 from minicloud.web.session_ids import SESSION_ID, lease_id
 
 MAX_SHOWN_KEY_CHARACTERS = 200
@@ -52,23 +53,36 @@ def pattern_and_key(request: Request) -> tuple[str, str]:
     """
     if not isinstance(request, KvRequest):
         return "(refused unread)", ""
-    method = METHOD_LABELS.get(request.method, OTHER_METHOD)
+    pattern = route_of(request)
     if request.route == UNMATCHED:
-        return f"{method} (no route)", ""
+        return pattern, ""
+    given = _parameters(request.query) if request.query else {}
+    shown = sorted(_SHOWN_PARAMETERS.intersection(given))
+    parameter, key = _named_key(request, given)
+    if parameter:
+        shown.insert(0, f"{parameter}={_KEY}")
+    return f"{pattern}?{'&'.join(shown)}" if shown else pattern, key
+
+
+def route_of(request: KvRequest[Any]) -> str:
+    """Return the method and the route, such as ``GET /kv/{key}``."""
+    method = METHOD_LABELS.get(request.method, OTHER_METHOD)
+    return f"{method} {'(no route)' if request.route == UNMATCHED else request.route.partition('?')[0]}"
+
+
+def key_of(request: KvRequest[Any]) -> KeyOrPrefix | None:
+    """Return the key or the prefix in the request's target, if there is one."""
+    parameter, key = _named_key(request, _parameters(request.query))
+    return (key, parameter == "prefix") if key else None
+
+
+def _named_key(request: KvRequest[Any], given: dict[str, str]) -> tuple[str, str]:
+    """Return the parameter that has the key or the prefix, or "" for the path, and its value."""
     template = request.route.partition("?")[0]
-    pattern = f"{method} {template}"
-    key = (request.key or unquote(request.rest)) if _KEY in template else ""
-    if request.query:
-        given = _parameters(request.query)
-        shown = sorted(_SHOWN_PARAMETERS.intersection(given))
-        for name in _KEY_PARAMETERS.get(template, ()):
-            if name in given:
-                key = unquote(given[name].replace("+", " "))
-                shown.insert(0, f"{name}={_KEY}")
-                break
-        if shown:
-            pattern += "?" + "&".join(shown)
-    return pattern, key[:MAX_KEY_BYTES]
+    for name in _KEY_PARAMETERS.get(template, ()):
+        if name in given:
+            return name, unquote(given[name].replace("+", " "))[:MAX_KEY_BYTES]
+    return "", (request.key or unquote(request.rest))[:MAX_KEY_BYTES] if _KEY in template else ""
 
 
 def _parameters(query: bytes) -> dict[str, str]:

@@ -18,7 +18,7 @@ from minicloud.http.messages import Request
 from minicloud.http.meter import FailedHandshake, Usage
 from minicloud.node.node import Node
 from minicloud.web.forwarding.batches import BATCH_PATH
-from minicloud.web.forwarding.relay import FORWARDED_FROM
+from minicloud.web.forwarding.relay import is_forwarded
 from minicloud.web.middleware.access import AccessControl
 from minicloud.web.traffic.labels import label, pattern_and_key
 
@@ -141,7 +141,7 @@ class Tally:
         row.failed[HANDSHAKE_FAILED] += 1
 
     def add_open(self, request: Request) -> None:
-        if not (self._is_hidden(request) or self._is_forwarded(request)):
+        if not (self._is_hidden(request) or is_forwarded(request, self._access)):
             row = self._row_of(request)
             row.open += 1
             row.add_address(request.address, 0.0)
@@ -154,18 +154,11 @@ class Tally:
     def _is_hidden(self, request: Request) -> bool:
         # Observers are hidden, and so is the envelope of forwarded writes: its time belongs to the
         # writes in it.
-        return request.route == "/top?wait" or (request.route == BATCH_PATH and self._is_forwarded(request))
-
-    def _is_forwarded(self, request: Request) -> bool:
-        # Any client could send the header. So in a cluster with a secret, only members are
-        # believed.
-        if FORWARDED_FROM not in request.headers:
-            return False
-        return request.is_inner or request.is_from_member or not self._access.member_proofs
+        return request.route == "/top?wait" or (request.route == BATCH_PATH and is_forwarded(request, self._access))
 
     def _row_of(self, request: Request) -> _Row:
         pattern, key = pattern_and_key(request)
-        kind = _Kind(self._access.token_name(request), pattern, self._is_forwarded(request))
+        kind = _Kind(self._access.token_name(request), pattern, is_forwarded(request, self._access))
         if len(self._rows) >= MAX_KINDS and kind not in self._rows:
             kind = _Kind(None, "(all others)", kind.is_forwarded)
             key = ""
