@@ -32,6 +32,9 @@ from minicloud.wire.handshake import Introduction
 
 EXCLUDED_RECORD = "excluded"
 
+# How the problem of a folder begins if a leader has contradicted it. Stored records have this text.
+CONTRADICTED = "This data folder is a copy with writes that the cluster lacks"
+
 _ADVICE = (
     "It takes no part in the cluster. If {node} runs on another machine, stop this process. "
     "Otherwise, this node sets its data aside and copies it from the others again, "

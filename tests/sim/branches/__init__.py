@@ -8,6 +8,7 @@ leave them out. Those invariants still notice if a branch changes the log of a r
 ``plan``          draws the runs, in which clusters also grow from one voter and shrink
 ``early_copies``  starts the founder from a copy that was made before the others joined
 ``drills``        leaves nodes over from a test cluster that ran on copied folders
-``put_back``      puts all folders back from copies, of which the newest start last
+``put_back``      puts all folders back from copies, of which the newest start last,
+                  also under wrong clocks
 ================  ======================================================================
 """

@@ -18,12 +18,16 @@ KINDS_BESIDE_A_BRANCH = tuple(kind for kind in KINDS if kind != "permuted_addres
 KINDS_BESIDE_NEWER_COPIES = ("kill", "end_gracefully", "stop", "isolate", "split", "reset_links", "transfer")
 """Usual faults that also leave the members as they are, and do not set a clock back."""
 
-COPYING = ("early_copy", "drill", "put_back")
+COPYING = ("early_copy", "drill", "put_back", "put_back_with_wrong_clocks")
 
 MAX_USUAL_FAULTS = 8
 """With more of them, few changes of members would be completed."""
 
 LENGTH_S = 9.0
+
+RENEWED_S = 4.0
+"""After a put-back with wrong clocks, the time until the leader is above the copies' terms. The manual promises nothing
+without a leader, so other faults wait."""
 
 OUTAGE_S = (6.5, 9.0)
 """Long enough for a node to ask its witnesses, but far from the minute after which it believes one
@@ -40,11 +44,15 @@ def draw_branches_plan(seed: int, nodes: Sequence[int], kinds: Sequence[str] = t
     begins_alone = random.random() < {_drill: 0.3, _put_back: 0.0}.get(story, 0.6)
     plan = draw_plan(seed, (1,) if begins_alone else nodes, kinds=(), all_operations=random.random() < 0.3)
     faults = story(random, plan.settings.voters)
+    if story is _put_back and seed // 6 % 2:
+        faults = [evolve(faults[0], kind="put_back_with_wrong_clocks")]
     length_s = max(LENGTH_S, *(fault.at_s + fault.for_s for fault in faults))
     allowed = {_resizing: kinds, _put_back: KINDS_BESIDE_NEWER_COPIES}.get(story, KINDS_BESIDE_A_BRANCH)
     if usual := [kind for kind in kinds if kind in allowed]:
         drawn = [draw_fault(random, usual, length_s) for _ in range(random.randint(0, MAX_USUAL_FAULTS))]
         copied_s = next((fault.at_s for fault in faults if fault.kind in COPYING), 0.0)
+        if faults[0].kind == "put_back_with_wrong_clocks":
+            copied_s += faults[0].for_s + RENEWED_S
         faults += [fault for fault in drawn if fault.at_s > copied_s]  # Earlier ones would often prevent the copy.
     requests = [evolve(each, at_s=each.at_s / plan.length_s * length_s) for each in plan.requests[::2]]
     plan = evolve(plan, length_s=length_s).only(sorted(faults, key=lambda fault: fault.at_s), requests)

@@ -28,6 +28,8 @@ ERASED_KEY = "only in the newest copies"
 
 LOOK_S = 0.02
 
+CLOCK_ERRORS_S = (-3600.0, 365 * 86_400.0)
+
 AGREED_S = 30.0
 """Time after the faults until each copy has the others' data."""
 
@@ -42,12 +44,26 @@ def stop_in_order(world: World, node_id: str) -> None:
 
 def put_back(run: Run, fault: Fault) -> Undo:
     """Stop all nodes. Start a majority from these folders, and later the others from newer copies."""
+    return _put_back(run, fault, clock_error_s=0.0)
+
+
+def put_back_with_wrong_clocks(run: Run, fault: Fault) -> Undo:
+    """Like ``put_back``, but the newer copies have higher terms, so only a working leader stops them.
+
+    Either the clocks were ahead in the erased history, or they are behind afterwards.
+    """
+    return _put_back(run, fault, Random(fault.pick).choice(CLOCK_ERRORS_S))
+
+
+def _put_back(run: Run, fault: Fault, clock_error_s: float) -> Undo:
     world = run.world
     names = sorted(world.machines)
     if len(names) < 3 or len(world.up) < len(names) or world.leader is None:
         return not_injected
     random = Random(fault.amount)
     stop = stop_in_order if random.random() < 0.8 else type(world).kill
+    ahead_s, behind_s = max(clock_error_s, 0.0), max(-clock_error_s, 0.0)
+    _move_clocks(world, ahead_s)
     erased = CopiedCluster(world)
     for name in names:
         stop(world, name)
@@ -57,8 +73,9 @@ def put_back(run: Run, fault: Fault) -> Undo:
         stop(erased, machine.node_id)
         machine.disk = Disk.of_branch(erased.machines[machine.node_id].disk.files)
         machine.is_away = True
-    for machine in world.machines.values():
-        machine.wall_offset_s += erased.clock.rightNow
+        if clock_error_s and machine is not late[-1]:
+            _write_and_elect(erased, random)  # The next copy has a still higher term.
+    _move_clocks(world, erased.clock.rightNow - ahead_s - behind_s)
     run.start_all()
     last_index = max(each.raft.log.last_index for each in world.up)
 
@@ -69,10 +86,17 @@ def put_back(run: Run, fault: Fault) -> Undo:
             return
         for machine in late:
             machine.is_away = False
-            world.start(machine.node_id)
-            _keep_comparing(world, machine, world.process(machine.node_id).instance_id)
+            copy = world.start(machine.node_id)
+            if world.leader is not None and copy.raft.current_term > world.leader.raft.current_term:
+                world.reached.add("a newer copy with a higher term")
+            _keep_comparing(world, machine, copy.instance_id)
 
     return start_late
+
+
+def _move_clocks(world: World, seconds: float) -> None:
+    for machine in world.machines.values():
+        machine.wall_offset_s += seconds
 
 
 def _write_and_elect(erased: CopiedCluster, random: Random) -> None:
@@ -114,7 +138,7 @@ def _check_read(world: World, process: Process) -> None:
 def end_put_back(run: Run) -> None:
     """After the faults: wait until all replicas agree. Raises Violation."""
     world = run.world
-    if not world.counts["put_back"]:
+    if not (world.counts["put_back"] or world.counts["put_back_with_wrong_clocks"]):
         return
     until_s = world.clock.rightNow + AGREED_S
     while differing := [name for name, machine in world.machines.items() if machine.disk.is_of_branch]:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.sim.branches.plan import draw_branches_plan
 from tests.sim.plan import Fault, Plan
 from tests.sim.planted.table import BUGS, CAUGHT
 from tests.sim.run import Run, run_plan
@@ -37,6 +38,14 @@ def test_an_early_copy_goes_on_where_the_manual_says_so(faults, excuse):
     result = run_plan(plan_with(COPY, *faults))
     assert (result.violation, result.detail) == ("", "")
     assert f"an early copy, but {excuse}" in result.reached
+
+
+@pytest.mark.parametrize("voters", [3, 5])
+@pytest.mark.parametrize("seed", [9, 21, 33])
+def test_a_working_leader_outlasts_copies_with_higher_terms(seed, voters):
+    result = run_plan(draw_branches_plan(seed, (voters,)))
+    assert (result.violation, result.detail) == ("", "")
+    assert "a newer copy with a higher term" in result.reached
 
 
 @pytest.mark.parametrize(

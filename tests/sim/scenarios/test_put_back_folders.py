@@ -24,7 +24,7 @@ def restart_all(world):
     elect(world)
 
 
-def put_back(late_writes, *, snapshot_entries=NEVER, has_join_url=True, restarts=0):
+def put_back(late_writes, *, snapshot_entries=NEVER, has_join_url=True, restarts=0, clock_error_s=0.0):
     """Return a cluster of n1 and n2. Only the folder of n3, which is down, has the key "late"."""
     world = world_of(has_join_url=has_join_url, snapshot_entries=snapshot_entries, snapshot_trailing_entries=0)
     world.check = lambda *arguments, **options: None  # The invariants know only one history.
@@ -45,6 +45,7 @@ def put_back(late_writes, *, snapshot_entries=NEVER, has_join_url=True, restarts
     world.run(5.0)
     for name, files in copies.items():
         world.machines[name].disk.restored(files)
+        world.machines[name].wall_offset_s += clock_error_s
         world.start(name)
     elect(world)
     return world
@@ -115,3 +116,11 @@ def test_a_copy_that_has_seen_many_elections_does_not_depose_the_majority(restar
     world.until(lambda: not newest.clone_detector.is_excluded, 20.0, "n3 is rebuilt")
     settle(world)
     assert all(each.node.store.get("new") and not each.node.store.get("late") for each in world.up)
+
+
+@pytest.mark.parametrize("snapshot_entries", [NEVER, 5])
+@pytest.mark.parametrize(("late_writes", "new_writes"), [(3, 8), (40, 8), (12, 60)])
+def test_a_leader_outlasts_a_copy_with_a_higher_term(snapshot_entries, late_writes, new_writes):
+    world = put_back(late_writes, snapshot_entries=snapshot_entries, restarts=2, clock_error_s=-3600.0)
+    check_rebuilt(world, new_writes)
+    assert all(each.node.store.get("new") for each in world.up)

@@ -176,10 +176,11 @@ def test_a_message_of_a_newer_term_makes_any_server_a_follower(message: Message)
 
 
 def test_a_leader_that_learns_of_a_newer_term_steps_down() -> None:
-    """All servers."""
+    """All servers. We make an exception for the term of a minority, see ``test_copies.py``."""
     network = RaftNetwork()
     leader = network.elect("a")
-    network.step("a", "b", HeartbeatReply(leader.current_term + 1, 0))
+    for sender in "bc":
+        network.step("a", sender, HeartbeatReply(leader.current_term + 1, 0))
     assert leader.role is Role.FOLLOWER and leader.leader_id is None
 
 

@@ -340,4 +340,5 @@ def test_a_request_of_another_term_gets_no_read_index() -> None:
     network = led()
     term = network["a"].current_term
     assert network.step("a", "b", ReadIndexRequest(term - 1, 1)) == []
-    assert network.step("a", "b", ReadIndexRequest(term + 1, 2)) == [ReadIndexReply(term + 1, 2, 0)]
+    assert network.step("a", "b", ReadIndexRequest(term + 1, 2)) == []
+    assert network.step("a", "c", ReadIndexRequest(term + 1, 3)) == [ReadIndexReply(term + 1, 3, 0)]

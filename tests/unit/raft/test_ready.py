@@ -101,7 +101,7 @@ def test_a_snapshot_is_installed_even_if_nothing_else_is_to_do() -> None:
 
 
 def test_a_term_is_saved_even_if_no_reply_waits_for_it() -> None:
-    server = follower(voted_for="b")
+    server = Lone(voted_for="b")
     server.raft.step("c", VoteReply(TERM + 1, False))
     assert next_ready(server).hard_state == HardState(TERM + 1, "")
 

@@ -71,7 +71,8 @@ def test_a_transfer_outlasts_a_new_link_of_its_target() -> None:
 def test_a_transfer_does_not_outlast_the_term() -> None:
     server = leader()
     server.raft.transfer_leadership("c")
-    server.step("c", AppendReply(TERM + 1, False, 0))
+    for sender in "bc":
+        server.step(sender, AppendReply(TERM + 1, False, 0))
     assert receivers(server.become(Role.LEADER) + server.acknowledge("c"), TimeoutNow) == ""
     server.propose()
 

@@ -284,11 +284,14 @@ def test_timeout_now_starts_an_election_without_a_pre_vote(role: Role) -> None:
 
 @pytest.mark.parametrize("role", Role)
 def test_a_later_term_ends_every_role_but_only_a_leaders_message_names_the_leader(role: Role) -> None:
-    """Figure 2, "All Servers"."""
+    """Figure 2, "All Servers". For a working leader and its followers, see ``test_copies.py``."""
     term = TERM + 1
     refusals = [PreVoteReply(term, False), VoteReply(term, False), ReadIndexReply(term, 1, 0)]
     for message in [*from_leader(term), *replies(term), *refusals, ReadIndexRequest(term, 1)]:
         server = in_role(role, voted_for="b")
+        server.raft.link_lost("b")
+        if role is Role.LEADER:
+            server.step("b", HeartbeatReply(term, 0))
         server.readies.clear()
         server.step("c", message)
         leader_id = "c" if message in from_leader(term) else None
