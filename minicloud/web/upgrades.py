@@ -14,6 +14,11 @@ async def require_format(node: Node, format: int, feature: str, timeout_s: float
     """
     if node.cluster_format < format:
         await confirmed(node, timeout_s)  # This node may not have heard of the switch yet.
+    check_format(node, format, feature)
+
+
+def check_format(node: Node, format: int, feature: str) -> None:
+    """Like :func:`require_format`, for the leader."""
     if node.cluster_format >= format:
         return
     obstacles = [

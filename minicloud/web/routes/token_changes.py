@@ -48,6 +48,7 @@ from minicloud.web.routes.tokens import (
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.web.tokens.grants import check_new_prefixes, check_prefixes, edited_grant
+from minicloud.web.writing.attributions import NOTE, attribution_of
 from minicloud.web.writing.proposing import catch_up_as_leader, on_leader
 
 # How long the response to an edit may wait for the followers. It normally waits one round trip.
@@ -81,7 +82,7 @@ class RotationBody(msgspec.Struct, forbid_unknown_fields=True):
     "/tokens/{name}",
     Access.WRITER,
     options=GrantOptions,
-    headers=(IDEMPOTENCY_KEY,),
+    headers=(IDEMPOTENCY_KEY, NOTE),
     body=EditBody,
     returns=TokenDocument,
     otherwise=(Code.TOKEN_NOT_FOUND, Code.OPEN_READS, Code.NOT_CAUGHT_UP, Code.READ_TIMEOUT),
@@ -130,6 +131,7 @@ def _check_edit(site: Site, request: KvRequest[GrantOptions], body: EditBody) ->
     "/tokens/{name}",
     Access.WRITER,
     options=TokenOptions,
+    headers=(NOTE,),
     body=RotationBody,
     returns=NewTokenDocument,
     otherwise=(Code.TOKEN_NOT_FOUND, Code.TOO_MANY, Code.NOT_CAUGHT_UP, Code.READ_TIMEOUT),
@@ -195,7 +197,7 @@ async def _change(site: Site, request: KvRequest[Any], token: Token, command: Co
     node.check_age()
     try:
         outcome = await node.propose(
-            command, request.options.timeout_s, precondition=LeaderPrecondition(check, names, names)
+            command, request.options.timeout_s, attribution_of(site, request), LeaderPrecondition(check, names, names)
         )
     except CheckFailed:
         return False

@@ -14,6 +14,7 @@ from minicloud.web.problems import CHANGE_PROBLEMS
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
+from minicloud.web.writing.attributions import attribution_of
 from minicloud.web.writing.proposing import catch_up_as_leader, on_leader
 
 
@@ -45,5 +46,5 @@ async def raft_verify(site: Site, request: KvRequest[VerifyOptions]) -> Response
     if marker is None:
         return json_response(VerifyDocument(after=None))
     after = node.store.applied_index
-    await node.propose(marker, timeout_s)
+    await node.propose(marker, timeout_s, attribution_of(site, request))
     return json_response(VerifyDocument(after))

@@ -61,11 +61,8 @@ def edited_grant(
     token: Token, *, added: Sequence[str], added_to_read: Sequence[str], removed: Sequence[str], read_only: bool | None
 ) -> Grant:
     """Return a token's rights after an edit. ``read_only`` is None unless the edit switches."""
+    _check_editable(token, removed)
     held = token.prefixes + token.read_prefixes
-    for prefix in removed:
-        if prefix not in held:
-            has = " and ".join(map(repr, held)) or "all keys"
-            raise Code.BAD_BODY(f"The token {token.name!r} has no prefix {prefix!r}. It is for {has}.")
     if not held:
         return _edited_for_all_keys(token, has_additions=bool(added or added_to_read), read_only=read_only)
     if added and token.read_only and read_only is None:
@@ -93,6 +90,19 @@ def edited_grant(
                 "Also name those that it may write, with --add-prefix (add_prefixes in Python and over HTTP)."
             )
     return _grant(writable, [*(prefix for prefix in kept if prefix not in writable), *added_to_read], paused)
+
+
+def _check_editable(token: Token, removed: Sequence[str]) -> None:
+    if token.admin:
+        raise Code.BAD_BODY(
+            f"The token {token.name!r} is an administrator's, so it cannot be edited. "
+            "Revoke it, and create a token with fewer rights."
+        )
+    held = token.prefixes + token.read_prefixes
+    for prefix in removed:
+        if prefix not in held:
+            has = " and ".join(map(repr, held)) or "all keys"
+            raise Code.BAD_BODY(f"The token {token.name!r} has no prefix {prefix!r}. It is for {has}.")
 
 
 def _edited_for_all_keys(token: Token, *, has_additions: bool, read_only: bool | None) -> Grant:

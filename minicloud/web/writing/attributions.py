@@ -1,8 +1,8 @@
 """Finds the author and the note of a write. The history of the keys records both.
 
-An attribution also carries an application's token to the leader's check in
-``node.writes.revocations``. So each command that a route proposes for an application needs an
-attribution from this module.
+An attribution also carries the request's token to the leader's check in
+``node.writes.revocations``. So each change that a route proposes needs an attribution from this
+module, even if only administrators may use that route.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ if TYPE_CHECKING:
     from minicloud.web.request import KvRequest
     from minicloud.web.site import Site
 
-# Each route that changes permanent keys declares this header.
+# Each route that changes permanent keys or tokens declares this header.
 NOTE = Header(
     "Minicloud-Note",
-    f"Why this change is made, for the history: up to {MAX_NOTE_CHARACTERS} characters, as percent-encoded UTF-8.",
+    f"Why this change is made, for the history and the audit log: up to {MAX_NOTE_CHARACTERS} characters, "
+    "as percent-encoded UTF-8.",
     "(?:[^%]|%[0-9A-Fa-f]{2})*",
     (),
 )
