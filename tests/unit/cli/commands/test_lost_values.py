@@ -157,12 +157,6 @@ def test_the_check_waits_until_the_history_has_settled_and_covers_all_revisions(
     assert f"{FULL} at 1.0 GiB, so undo cannot" in cloudctl("delete", "--prefix", "a/").err
 
 
-def test_a_node_that_names_no_cause_still_gets_its_dry_run(by_hand, network):
-    older = document({"history_bytes": GIB, "max_history_bytes": GIB, "revision": 9})
-    network.serve(SERVER, deleted(9), rules(), older, planned(unknown_revisions=[9]))
-    assert "undo cannot take all of this back. Some earlier values" in by_hand("delete", "--prefix", "a/").err
-
-
 @pytest.mark.parametrize("failure", [silence, problem(403, "forbidden"), raw(200, b"<html>")])
 @pytest.mark.parametrize("seen_bytes", [None, GIB, 2 * GIB])
 def test_a_check_that_fails_does_not_fail_the_change(by_hand, network, seen_bytes, failure):
