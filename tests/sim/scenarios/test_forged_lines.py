@@ -59,9 +59,9 @@ def test_a_forged_term_does_not_separate_the_nodes():
     """Each node limits at random how far a term may jump, so the others accept that term sooner or later."""
     world = calm_cluster()
     reply = forged_messages(world.process("n1").raft, amount=1.0)["a term that is just possible"]
-    for _ in range(20):
+    for _ in range(5):
         world.network.forge("n2", "n1", encode_message(reply))
-        world.run(0.1)
+        world.run(3.0)  # A refusal closes the link.
     assert world.process("n1").raft.current_term > 2**40
     world.until(
         lambda: len({process.raft.current_term for process in world.up}) == 1, 20.0, "all nodes have the same term"
