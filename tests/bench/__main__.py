@@ -23,6 +23,7 @@ from tests.bench import (
     failover,
     finding,
     growth,
+    idle,
     locks,
     merging,
     production,
@@ -41,6 +42,8 @@ from tests.bench.run import BenchmarkRun
 PARTS = {
     "production": production.measure_production,
     "large-values": production.measure_large_values,
+    "audit": production.measure_audit,
+    "idle": idle.measure_idle,
     "costs": production.measure_costs,
     "tls-costs": production.measure_tls_costs,
     "requests": rates.measure_requests,

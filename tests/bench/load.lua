@@ -1,6 +1,6 @@
--- For wrk: PUTs, GETs or transactions (TXN) of numbered keys; the result as one line of JSON.
--- Arguments: the method, the path with %s for the key, the first key, the number of keys, and the ports of the nodes on this machine, one
--- for each thread.
+-- For wrk: PUTs, PUTs of ever new values (CHANGE), GETs or transactions (TXN) of numbered keys; the result as one line of JSON.
+-- Arguments: the method, the path with %s for the key, the first key, the number of keys, the number of requests that earlier loads have
+-- made, and the ports of the nodes on this machine, one for each thread.
 local VALUE = string.rep("v", 100)
 local method, path, first, keys, number, only_request, before_series, after_series
 
@@ -27,16 +27,19 @@ local function build(offset)
   if method == "TXN" then
     return wrk.format("POST", "/txn", nil, TXN:format(own, own, VALUE, key(offset + 1), VALUE))
   end
+  if method == "CHANGE" then
+    return wrk.format("PUT", path:format(own), nil, string.format("%020d", offset) .. VALUE:sub(21))
+  end
   return wrk.format(method, path:format(own), nil, method == "PUT" and VALUE or nil)
 end
 
 function init(arguments)
   method, path, first, keys = arguments[1], arguments[2], tonumber(arguments[3]), tonumber(arguments[4])
-  number = 0
+  number = tonumber(arguments[5])
   wrk.headers["Content-Type"] = method == "TXN" and "application/json" or nil
-  only_request = keys == 1 and build(0)
+  only_request = keys == 1 and method ~= "CHANGE" and build(0)
   before_series, after_series = (only_request or ""):match("^(.*)SERIES(.*)$")
-  wrk.thread.addr = wrk.lookup("127.0.0.1", arguments[4 + thread_number])[1]
+  wrk.thread.addr = wrk.lookup("127.0.0.1", arguments[5 + thread_number])[1]
 end
 
 function request()

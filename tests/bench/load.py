@@ -90,9 +90,12 @@ def wrk(
     first_key: int = 0,
     keys: int = 1,
     in_series: bool = False,
+    after: int = 0,
+    scheme: str = "http",
 ) -> LoadResult:
     """Load nodes with PUTs, GETs or transactions (TXN) of numbered keys, with one thread for each node.
 
+    The method CHANGE makes PUTs whose values differ. ``after``: continue a load that has made so many requests.
     ``in_series``: whether each request has a new Idempotency-Key like those of our clients. Only for one node and one key.
     """
     ports = ports[:connections]
@@ -101,8 +104,8 @@ def wrk(
         options += ["-H", f"Authorization: Bearer {token}"]
     if in_series:
         options += ["-H", f"Idempotency-Key: minicloud:{secrets.token_hex(14)}SERIES"]
-    arguments = [method, path, *map(str, (first_key, keys, *ports))]
-    command = [program("wrk", "Debian's wrk"), *options, f"http://127.0.0.1:{ports[0]}", "--", *arguments]
+    arguments = [method, path, *map(str, (first_key, keys, after, *ports))]
+    command = [program("wrk", "Debian's wrk"), *options, f"{scheme}://127.0.0.1:{ports[0]}", "--", *arguments]
     return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=LoadResult)
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import methodcaller
 
 from attrs import frozen
 
-from tests.bench.load import KEY, LISTED_KEYS, VALUE, LoadResult, https_load
+from tests.bench.load import KEY, LISTED_KEYS, PREFIX, VALUE, LoadResult, https_load, wrk
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
 from tests.bench.rates import CLIENTS, LOADS
 from tests.bench.run import BenchmarkRun, Minicloud, cost_cells, print_head, print_row, rate_columns
@@ -29,6 +30,8 @@ WRITERS = 4
 """The clients of ``large-values``. Each has its own value: if all wrote the same one, minicloud's
 history would keep no versions, and have less work than in real use.
 """
+
+AUDITED_KEYS = 100_000
 
 
 @frozen
@@ -120,6 +123,31 @@ def measure_large_values(run: BenchmarkRun) -> None:
             if len(able) < len(systems):
                 cells.insert(len(able), "too large")
             print_row(size, *cells)
+
+
+def measure_audit(run: BenchmarkRun) -> None:
+    """PUT and GET with TLS and a token, with audit_dir and without, on one key and on 100,000"""
+    most_keys = min(run.keys, AUDITED_KEYS)
+    made = Counter[str]()
+
+    def load(system: Minicloud, method: str, keys: int) -> LoadResult:
+        """Continue with the next key and value, because the audit log leaves out repeats."""
+        port, after = system.leader(), made[system.name]
+        result = wrk(method, [port], CLIENTS, run.seconds, token=system.token, keys=keys, after=after, scheme="https")
+        made[system.name] += result.succeeded + CLIENTS
+        return result
+
+    with (
+        run.as_in_production("with audit_dir", has_audit_log=True) as audited,
+        run.as_in_production("without", has_audit_log=False) as plain,
+    ):
+        for system in (audited, plain):
+            system.import_keys([f"{PREFIX}{number:09}" for number in range(most_keys)])
+        print_head(f"requests a second, {CLIENTS} clients", "keys", *rate_columns([audited.name, plain.name]))
+        for method, what in (("CHANGE", "PUT of a new value"), ("GET", LOADS["GET"])):
+            for keys in (1, most_keys):
+                measures = {system.name: partial(load, system, method, keys) for system in (audited, plain)}
+                print_row(what, f"{keys:,}", *run.compare(f"{what} on {keys} keys", measures))
 
 
 def measure_costs(run: BenchmarkRun) -> None:

@@ -13,6 +13,7 @@ from pathlib import Path
 from statistics import median_low
 from typing import TypeVar
 
+import yaml
 from attrs import define, field, frozen
 
 from tests.bench.load import (
@@ -147,8 +148,13 @@ class BenchmarkRun:
             yield Minicloud(name, cluster)
 
     @contextlib.contextmanager
-    def as_in_production(self, name: str = "minicloud", command: tuple[str, ...] = TWISTD) -> Iterator[Minicloud]:
-        """Run a new cluster as ``cloudctl init`` sets it up. Its loads use TLS, and the token of an application."""
+    def as_in_production(
+        self, name: str = "minicloud", command: tuple[str, ...] = TWISTD, has_audit_log: bool | None = None
+    ) -> Iterator[Minicloud]:
+        """Run a new cluster as ``cloudctl init`` sets it up. Its loads use TLS, and the token of an application.
+
+        ``has_audit_log`` sets or removes ``audit_dir``. By default, the configs stay as they are.
+        """
         folder = self.new_folder() / "cluster"
         ports = dict(zip(NAMES, itertools.count(free_range()), strict=False))
         arguments = [f"--node={node}=127.0.0.1:{port}" for node, port in ports.items()]
@@ -161,6 +167,8 @@ class BenchmarkRun:
         cluster = Cluster(folder, command)
         with contextlib.ExitStack() as stack:
             for node_id, port in ports.items():
+                if has_audit_log is not None:
+                    _switch_audit_log(folder / node_id / "node.yaml", has_audit_log)
                 node = Node(node_id, f"{node_id}/node.yaml", folder, port, port + 10, command, https=https)
                 cluster.members[node_id] = with_token(node, administrator).start()
                 stack.callback(cluster.members[node_id].kill)
@@ -214,6 +222,14 @@ class BenchmarkRun:
             return [*cells, "", ""]
         ratios = [our / their for our, their in zip(ours, best, strict=True)]
         return [*cells, f"{median_low(ours) / median_low(best):.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"]
+
+
+def _switch_audit_log(config: Path, is_on: bool) -> None:
+    settings = yaml.safe_load(config.read_text(encoding="utf-8"))
+    settings.pop("audit_dir", None)
+    if is_on:
+        settings["audit_dir"] = str(config.with_name("audit"))
+    config.write_text(yaml.safe_dump(settings), encoding="utf-8")
 
 
 def rate_columns(names: Sequence[str]) -> list[str]:

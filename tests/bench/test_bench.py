@@ -1,11 +1,17 @@
 """That the benchmark counts what it claims to count. ``.ci/run benchmarks`` runs the command in ``docs/benchmarks.md``."""
 
+import os
 import shutil
+import sys
+import time
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from twisted.internet.task import Clock
 
+from tests.bench import idle
 from tests.bench.load import KEY, PREFIX, VALUE, LoadResult, https_load, wrk
 from tests.bench.peers import etcd_in
 from tests.bench.run import BenchmarkRun
@@ -72,3 +78,25 @@ def test_the_set_up_of_init_runs_and_only_requests_with_its_token_count(tmp_path
         loads = [put(f"/kv/{KEY}", system.token), put("/kv/outside", system.token), put(f"/kv/{KEY}", "wrong")]
         assert [load.succeeded for load in loads] == [20, 0, 0]
         assert system.leading_node.get(KEY) == VALUE
+
+
+@pytest.mark.thorough
+@needs("wrk")
+@pytest.mark.parametrize("has_audit_log", [True, False])
+def test_each_write_of_the_audited_load_changes_its_key(tmp_path: Path, has_audit_log: bool) -> None:
+    with BenchmarkRun(tmp_path).as_in_production(has_audit_log=has_audit_log) as system:
+        load = wrk("CHANGE", [system.leader()], 1, 1, token=system.token, after=1_000_000, scheme="https")
+        assert load.succeeded > load.failed == 0
+        value = system.leading_node.get(KEY)
+        assert len(value) == len(VALUE)
+        assert int(value[:20]) >= 1_000_000 + load.succeeded - 1
+        assert len(list(tmp_path.rglob("audit.lock"))) == (3 if has_audit_log else 0)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="The clock of another process is read as on Linux.")
+def test_the_idle_cost_is_that_of_the_average_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert idle._processor_s(os.getpid()) == pytest.approx(time.process_time(), rel=0.1)
+    clock = Clock()
+    monkeypatch.setattr(idle, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
+    monkeypatch.setattr(idle, "_processor_s", lambda pid: clock.seconds() * pid / 100)
+    assert idle.percent_of_a_core([[1, 2, 6], [50]], 4) == pytest.approx([3, 50])
