@@ -145,9 +145,11 @@ class NodeCloneDetector:
         return Introduction(self._process_id, self._addresses, acknowledged)
 
     def check(self, remote: RemotePeer) -> str:
-        # The peer reports the last entry that this node has acknowledged to it. We stored that
-        # entry before we acknowledged it, so an intact data folder always contains it. If the entry
-        # is missing, the folder is an old copy.
+        """The peer reports the last entry that this node has acknowledged to it.
+
+        We stored that entry before we acknowledged it, so an intact data folder always contains it.
+        If the entry is missing, the folder is an old copy.
+        """
         acknowledged = (
             Acknowledged() if remote.introduction is None else Acknowledged(*remote.introduction.acknowledged)
         )
@@ -177,10 +179,12 @@ class NodeCloneDetector:
         )
 
     def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
-        # The peer says that the cluster lists our node id with a different data folder. A node that
-        # has just replaced its folder gets the same rejection from peers that have not yet learned
-        # of the replacement. So we believe the rejection only if our configuration lists this
-        # folder, and the peer's configuration is newer than ours.
+        """The peer says that the cluster lists our node id with a different data folder.
+
+        A node that has just replaced its folder gets the same rejection from peers that have not
+        yet learned of the replacement. So we believe the rejection only if our configuration lists
+        this folder, and the peer's configuration is newer than ours.
+        """
         node = self._node
         raft = node.raft
         is_listed = raft.log.configuration.names_instance(raft.node_id, raft.instance_id)

@@ -152,8 +152,10 @@ class Tally:
         return sorted(documents, key=lambda row: (row.busy_seconds, row.open), reverse=True)
 
     def _is_hidden(self, request: Request) -> bool:
-        # Observers are hidden, and so is the envelope of forwarded writes: its time belongs to the
-        # writes in it.
+        """Observers are hidden, and so is the envelope of forwarded writes.
+
+        Its time belongs to the writes in it.
+        """
         return request.route == "/top?wait" or (request.route == BATCH_PATH and is_forwarded(request, self._access))
 
     def _row_of(self, request: Request) -> _Row:
