@@ -92,7 +92,7 @@ async def lock_in_folder(program: Program) -> None:
         async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=0):
             await program.pause(program.ttl_s)
     except ClientError as error:
-        # The other programs may overwrite or delete this lock.
+        # The other programs may delete this lock.
         is_touched = any(
             name in effect.changes and effect.index > began
             for write in program.fleet.writes

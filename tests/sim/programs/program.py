@@ -24,6 +24,7 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
+from minicloud.kv.records import extras_of
 from minicloud.web.listings import exports
 from tests.sim.programs.log import Applied, Log, State
 from tests.sim.violation import Violation
@@ -207,7 +208,8 @@ class Program:
             raise Violation("no call outlives its timeout", f"{took_s:.3f} s of {host.timeout_s + extra_s} s: {call}")
         if self.fleet.servers.has_other_cluster_answered:
             raise Unverifiable
-        if call.has_failed and not _is_among(call.error, refusals) and not self._was_retry_refused(call, refusals):
+        is_refused = _is_among(call.error, refusals) or self._has_met_held_lock(call)
+        if call.has_failed and not is_refused and not self._was_retry_refused(call, refusals):
             self.check_outage(
                 f"{call.who}: {call.what} {call.note}",
                 call.error,
@@ -218,6 +220,14 @@ class Program:
             )
 
     # Checks
+
+    def _has_met_held_lock(self, call: MethodCall) -> bool:
+        """Return whether a write was refused because of a key that really was a held lock during the call."""
+        if not _is_among(call.error, ("conflict",)):
+            return False
+        document = call.error.problem.document
+        records = [state.get(document["key"]) for state in self.states_during(call)]
+        return any(extras_of(each).ticket and each.revision == document["current_revision"] for each in records)
 
     def _was_retry_refused(self, call: MethodCall, refusals: Refusals) -> bool:
         """Return whether the majority has served a retry, with a refusal that says nothing about the attempt that was lost."""
