@@ -96,14 +96,14 @@ class AuditLog:
         max_bytes = max_bytes or min(MAX_DEFAULT_BYTES, int(disk_bytes * DEFAULT_SHARE) or MAX_DEFAULT_BYTES)
         self._changes = _Queue(RotatedFile(files, "changes", max_bytes, spare_bytes, wall_s), self.gap_in_changes)
         self._accesses = _Queue(RotatedFile(files, "access", max_bytes, spare_bytes, wall_s), self._gap_in_accesses)
-        self._mutex = threading.Lock()  # Guards the queues and ``_added_position``. It is never held during I/O.
+        self._mutex = threading.Lock()  # Guards the queues and ``position``. It is never held during I/O.
         self._folder_lock: Lock | None = None
         self._writing_since_s: float | None = None
         self.is_urgent = threading.Event()  # Asks the writing thread not to wait for its next round.
         self.synced_position = Position()
         with suppress(OSError, ValueError):  # Without a position, lines are repeated, or a gap is too wide.
             self.synced_position = msgspec.json.decode(read_all(files, POSITION_FILE), type=Position)
-        self._added_position = self.synced_position
+        self.position = self.synced_position  # including the queued lines
 
     # For the reactor's thread
 
@@ -120,7 +120,7 @@ class AuditLog:
         with self._mutex:
             if lines:
                 self._add(self._changes, lines, first_revision, position.revision)
-            self._added_position = position
+            self.position = position
 
     def add_access(self, fields: Mapping[str, object]) -> bool:
         """Queue a line with the current ``time`` and these fields. Return False if it is lost."""
@@ -167,7 +167,7 @@ class AuditLog:
             self._append(queue)  # Even without lines from an earlier call, this tests the folder.
         with self._mutex:
             queue.take()
-            position = self._added_position
+            position = self.position
         if queue.taken:
             self._append(queue)
         if queue is self._changes and position is not self.synced_position:
@@ -186,7 +186,7 @@ class AuditLog:
         self._files.make_dir("")
         self._folder_lock = self._files.lock(LOCK_FILE)
         if self._folder_lock is None:
-            raise OSError(errno.EBUSY, "the folder is in use; give each node its own audit_dir")
+            raise OSError(errno.EBUSY, "the folder is in use; each audit_dir must be a folder of its own")
 
     def close(self) -> None:
         if self._folder_lock is not None:

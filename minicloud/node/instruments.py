@@ -1,10 +1,12 @@
-"""Callbacks for the metrics of a node."""
+"""What observes a node: the callbacks for its metrics, and the audit log."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from attrs import define
+
+from minicloud.audit.log import AuditLog
 
 
 def _ignore(*values: float) -> None: ...
@@ -26,6 +28,7 @@ class NodeInstruments:
     snapshot_taken: Callable[[int, float], None] = _ignore
     fsync: Callable[[float], None] = _ignore  # Syncing the log to disk took this many seconds.
     file_damaged: Callable[[], None] = _ignore  # The snapshot or a segment of the log was found to be damaged.
+    audit: AuditLog | None = None  # Gets a line for each applied change.
 
 
 @define

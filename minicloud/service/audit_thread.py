@@ -23,10 +23,18 @@ STOP_WAIT_S = 2.0  # How long a stopping node waits for the last lines.
 _log = Logger()
 
 
-class _PrivateFiles(RealFiles):
-    """On Windows, a file would otherwise inherit its readers from the folder."""
+class _AuditFiles(RealFiles):
+    _was_made = False
+
+    def make_dir(self, path: str) -> None:
+        """Create missing parents only once. A data folder that was moved away must not reappear."""
+        if self._was_made:
+            Path(self.describe(path)).parent.stat()
+        super().make_dir(path)
+        self._was_made = True
 
     def create(self, path: str) -> Any:
+        """On Windows, the file would otherwise inherit its readers from the folder."""
         with suppress(FileExistsError):
             os.close(create_private(self.describe(path)))
         return super().create(path)
@@ -34,7 +42,7 @@ class _PrivateFiles(RealFiles):
 
 class AuditThread:
     def __init__(self, folder: Path, max_bytes: int | None, reactor: Any) -> None:
-        self.log = AuditLog(_PrivateFiles(folder), max_bytes, disk_size(folder), reactor.seconds, time.time)
+        self.log = AuditLog(_AuditFiles(folder), max_bytes, disk_size(folder), reactor.seconds, time.time)
         self._folder = str(folder.absolute())
         self._reactor = reactor
         self._is_stopping = False

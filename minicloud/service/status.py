@@ -12,6 +12,7 @@ from attrs import asdict
 from msgspec.structs import replace
 
 from minicloud import __version__
+from minicloud.audit.log import AuditLog
 from minicloud.common.status import RaftStatusDocument
 from minicloud.config import Settings
 from minicloud.node.status import NodeStatus
@@ -22,7 +23,12 @@ from minicloud.web.site import Site
 
 
 def full_status(
-    settings: Settings, credentials: Credentials, links: PeerLinks, measure: Callable[[], Measurement], site: Site
+    settings: Settings,
+    credentials: Credentials,
+    links: PeerLinks,
+    audit: AuditLog | None,
+    measure: Callable[[], Measurement],
+    site: Site,
 ) -> RaftStatusDocument:
     left_s = min(credentials.seconds_left().values(), default=None)
     due_s = {setting: round(seconds) for setting, seconds in credentials.seconds_to_renew().items()}
@@ -37,6 +43,7 @@ def full_status(
         ca_renew_in_seconds=min((due_s[each] for each in CA_SETTINGS if each in due_s), default=None),
         certificate_flaws=credentials.certificate_flaws(),
         refused_files=[name for name, has_failed in credentials.failures().items() if has_failed],
+        audit_problem="" if audit is None else audit.problem,
     )
 
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import evolve
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from minicloud.audit.events import CLUSTER
+from minicloud.kv.history.versions import Attribution
 from minicloud.node.driver import Driver
 from minicloud.node.errors import (
     ChangeInProgress,
@@ -22,6 +25,7 @@ from minicloud.node.settings import TICK_S
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
 from minicloud.raft.role import Role
+from minicloud.wire.handshake import AUDIT_FORMAT
 
 # How long a change waits for the previous change to commit, which normally takes milliseconds.
 # Without this wait, if two nodes asked to join at the same moment, one would be rejected.
@@ -46,7 +50,7 @@ class ConfigurationChanges:
         self._raft = driver.raft
         self._reactor = reactor
 
-    async def commit(self, change: ConfigurationChange, deadline_s: float) -> None:
+    async def commit(self, change: ConfigurationChange, deadline_s: float, author: Attribution) -> None:
         """Make a change, and return once it is committed."""
         wait_until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
         while True:
@@ -56,7 +60,7 @@ class ConfigurationChanges:
                 if wanted is None:
                     await self._until_committed(deadline_s)
                     return
-                index, term = self._driver.gate.tell(self._raft.change_configuration, wanted)
+                index, term = self._driver.gate.tell(self._raft.change_configuration, self._signed(wanted, author.by))
             except (ChangePending, TransferPending):
                 self._check_may_wait(wait_until_s, deadline_s)
                 await deferLater(self._reactor, TICK_S)
@@ -72,11 +76,16 @@ class ConfigurationChanges:
     def try_to_begin(self, configuration: Configuration) -> bool:
         """Begin a change without waiting for it. Return False if consensus rejects the change."""
         try:
-            self._driver.gate.tell(self._raft.change_configuration, configuration)
+            self._driver.gate.tell(self._raft.change_configuration, self._signed(configuration, CLUSTER))
         except Rejected:
             return False
         self._driver.wake()
         return True
+
+    def _signed(self, configuration: Configuration, by: str | None) -> Configuration:
+        if self._raft.configuration.format < AUDIT_FORMAT:
+            return configuration
+        return evolve(configuration, by=by or "", time_ms=max(0, int(self._driver.wall_s() * 1000)))
 
     def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:
         # Raises ChangeInProgress. A change normally waits at most CHANGE_TIMEOUT_S. In two cases it

@@ -13,7 +13,7 @@ from typing import Annotated, Any
 import msgspec
 from attrs import asdict
 
-from minicloud.common.durations import format_ttl, parse_seconds, parse_ttl_ms
+from minicloud.common.durations import parse_seconds, parse_ttl_ms
 from minicloud.http.messages import Response, json_response
 from minicloud.http.problems import Code
 from minicloud.kv.commands import Command, EditToken, RotateToken
@@ -42,7 +42,6 @@ from minicloud.web.routes.tokens import (
     lifetime_ms,
     name_in_path,
     not_found,
-    rights_for_log,
     with_secret,
 )
 from minicloud.web.routing import Access, route
@@ -107,7 +106,6 @@ async def edit_token(site: Site, request: KvRequest[GrantOptions]) -> Response:
         )
         command = EditToken(token.name, **asdict(grant, recurse=False))
         if await _change(site, request, token, steps.wrap_final(command)):
-            site.log_change(request, f"edited the token {token.name!r} (now {rights_for_log(command)})")
             token = site.node.store.tokens.get(token.name) or token
             break
     document = document_of(site, token)
@@ -151,9 +149,6 @@ async def rotate_token(site: Site, request: KvRequest[TokenOptions]) -> Response
         deadline_ms = ceil(site.node.wall_s() * 1000) + granted_ms
         if await _change(site, request, token, RotateToken(token.name, digest, ttl_ms, granted_ms, deadline_ms)):
             break
-    grace = format_ttl(granted_ms / 1000) if granted_ms else "none"
-    ttl = format_ttl(ttl_ms / 1000) if ttl_ms else "none"
-    site.log_change(request, f"rotated the token {token.name!r} (grace {grace}, ttl {ttl})")
     return with_secret(site, site.node.store.tokens.get(token.name) or token, secret)
 
 

@@ -269,6 +269,18 @@ tests:
           - {labels: 'ALERTS{alertname="MinicloudReloadFailed", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", setting="tls.cert"}', value: 1}
       - {expr: 'ALERTS', eval_time: 12m, exp_samples: []}
 
+  - name: a node cannot write its audit log for three minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x9'}
+      - {series: 'audit_log_failing{job="minicloud", instance="node1:9001"}', values: '0x1 1x3 0x3'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudAuditLogFailing", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 7m, exp_samples: []}
+
   - name: the job has no targets
     interval: 1m
     input_series:

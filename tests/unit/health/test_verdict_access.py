@@ -18,6 +18,7 @@ def cluster(*statuses):
     ("statuses", "code", "text"),
     [
         (({"auth_reads": True}, {}, {"auth_reads": False}), "open_reads", "all keys on n3 without"),
+        (({}, {}, {"audit_problem": "access.jsonl: Full"}), "audit_unwritable", "n3: access.jsonl: Full."),
         (({}, {"watch_refused_seconds_ago": 0}, {}), "watches_refused", ", n2 had no room"),
         (({"expiring_tokens": 2}, {}, {}), "token_expires", "2 tokens of applications expire"),
     ],

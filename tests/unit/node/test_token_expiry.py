@@ -5,6 +5,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.kv.commands import CreateToken, RevokeToken
 from minicloud.kv.tokens import Tokens
+from tests.sim.branches.put_back import stop_in_order
 from tests.sim.stage import elect, propose_directly, world_of
 
 DAY_S = 86400
@@ -35,13 +36,15 @@ def test_only_the_newest_token_of_an_application_is_named():
 
 
 @pytest.mark.parametrize("voters", [1, 3])
-def test_an_expiry_is_logged_once_even_after_a_restart(voters):
+def test_an_expiry_is_logged_once_on_each_node_even_after_a_restart(voters):
     world = world_of(voters)
     leader_id = elect(world).node_id
     with capturedLogs() as logged:
         for command in (creation("shop", 1), creation("bank", 1), RevokeToken("bank")):
             propose_directly(world, command)
         world.run(3)
-        world.restart(leader_id)
+        stop_in_order(world, leader_id)
+        world.start(leader_id)
         elect(world)
-    assert [line for line in map(formatEvent, logged) if "token" in line] == ["the token 'shop' has expired"]
+    lines = [line.partition(", at ")[0] for line in map(formatEvent, logged) if "token_expire" in line]
+    assert lines == ['token_expire {"token":"shop"} by (cluster)'] * voters

@@ -220,11 +220,11 @@ def test_no_earlier_secret_outlasts_the_new_ttl_by_the_clock(world, monkeypatch)
     assert work(world, old, new) == [False, False]
 
 
-def test_the_leader_logs_each_change_without_a_secret(world, logged):
+def test_a_node_logs_each_change_without_a_secret(world, logged):
     new_token(world, "app", **MIXED)
     edit(world, "app", add_prefixes=["b/"])
     new = rotate(world, "app", "1h")
     lines = "\n".join(map(formatEvent, logged))
-    assert "edited the token 'app' (now read and write, 'a/' and 'b/', only reads 'r/')" in lines
-    assert "rotated the token 'app' (grace 3600s, ttl none)" in lines
+    assert '"read_only":false,"prefixes":["a/","b/"],"read_prefixes":["r/"],"ttl_ms":0} by (admin)' in lines
+    assert '"ttl_ms":0,"grace_ms":3600000} by (admin)' in lines
     assert new["Authorization"].split()[1] not in lines

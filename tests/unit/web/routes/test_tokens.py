@@ -349,17 +349,19 @@ def test_a_revocation_that_arrives_in_a_snapshot_ends_a_long_poll():
 
 def test_changes_to_tokens_prefixes_and_members_are_logged_with_the_name(world, logged, node):
     app = new_token(world, "app", node, prefixes=["{a}/"])
-    world.ask("DELETE", "/kv?prefix={a}/b", app | {"X-Request-ID": "r1"}, node=node)
+    world.ask("PUT", "/kv/{a}/b", app, b"1", node=node)
+    world.ask("DELETE", "/kv?prefix={a}/b", app, node=node)
     revoke(world, node=node)
     world.ask("POST", "/raft/remove", BEARER | JSON, json.dumps({"node_id": world.id_of("other")}).encode(), node=node)
-    lines = [formatEvent(event) for event in logged if "who" in event]
-    assert [line.partition(", in request ")[0] for line in lines] == [
-        "the administrator (auth_token) created the token 'app' (read and write, '{a}/', ttl none)",
-        "the token 'app' deleted the keys that begin with '{a}/b'",
-        "the administrator (auth_token) revoked the token 'app'",
-        f"the administrator (auth_token) removed the member {world.id_of('other')}",
+    lines = [formatEvent(event).partition(", at revision ")[0] for event in logged if "details" in event]
+    created, *others = list(dict.fromkeys(lines))[-4:]  # Each node logs them.
+    assert created.startswith('token_create {"token":"app",')
+    assert created.endswith('"prefixes":["{a}/"],"read_prefixes":[],"ttl_ms":0} by (admin)')
+    assert others == [
+        'delete_prefix {"prefix":"{a}/b","count":1} by app',
+        'token_revoke {"token":"app"} by (admin)',
+        f'member_remove {{"member":"{world.id_of("other")}"}} by (admin)',
     ]
-    assert lines[1].endswith(" r1")
     assert app["Authorization"].split()[1] not in repr(logged)
 
 

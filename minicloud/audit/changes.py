@@ -1,0 +1,148 @@
+"""Turns the applied log entries into lines, for ``changes.jsonl`` and for the node's ordinary log.
+
+All nodes apply the same entries, so they write the same lines. After a crash, a node applies its
+log again, and so writes the lines that the crash has lost. Only a snapshot ends that, because it
+replaces entries. So a node's own snapshot waits until their lines are synced. If a node gets the
+entries only as a snapshot, it writes a gap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.json import encode
+from twisted.logger import Logger
+
+from minicloud.audit.events import ENDING_KEYS, EVENTS, Event, is_change, member_events
+from minicloud.audit.log import AuditLog, Position, line_of
+from minicloud.common.timestamps import time_text
+from minicloud.kv.commands import IdempotentRequest, Stamped
+from minicloud.kv.keyspace import Touch
+from minicloud.kv.outcomes import Outcome, PutDone
+from minicloud.kv.records import ExtraRecord
+from minicloud.kv.store import Store
+from minicloud.raft.configuration import Configuration
+from minicloud.raft.entries import Entry
+from minicloud.raft.log import RaftLog
+from minicloud.storage.identity import is_recovered_from
+
+_log = Logger()
+
+
+class ChangeLog:
+    def __init__(self, audit: AuditLog | None, cluster_id: Callable[[], str], logged_index: int) -> None:
+        """An earlier process has given the entries up to ``logged_index`` to the ordinary log."""
+        self._audit = audit
+        self._cluster_id = cluster_id
+        self._logged_index = logged_index
+        self._written_index = 0  # An earlier process has written the lines up to this entry.
+        self._configuration = Configuration()
+        self._lines: list[bytes] = []
+        self._first_revision = 1  # of the entries since the last flush
+        # The newest time, author and note, and how they appear in the line of a key.
+        self._stamp: tuple[int, str | None, str] | None = None
+        self._time_and_author = b""
+        self._note = b""
+
+    def resume(self, store: Store, log: RaftLog) -> None:
+        """Begin with the store and the log that a starting node has loaded."""
+        # If the log lacks the file's last entry, the data folder was rebuilt or put back. The same
+        # revisions may then stand for other changes, so all entries get their lines again.
+        if self._audit is not None:
+            last = self._audit.position
+            if last.cluster_id == self._cluster_id() and log.matches(last.index, last.term):
+                self._written_index = last.index
+        index = store.applied_index
+        self.follow(store, log.term_at(index) or 0, log.configuration_at(index)[1])
+
+    def follow(self, store: Store, term: int, configuration: Configuration) -> None:
+        """Go on with a store from a snapshot, whose last entry has that term."""
+        self._configuration = configuration
+        if self._audit is None:
+            return
+        store.touched = []
+        last = self._audit.position
+        cluster_id = self._cluster_id()
+        is_same_cluster = cluster_id == last.cluster_id or is_recovered_from(cluster_id, last.cluster_id)
+        self._first_revision = last.revision + 1 if is_same_cluster else 1
+        if store.revision >= self._first_revision:
+            self._lines.append(self._audit.gap_in_changes(self._first_revision, store.revision))
+        self.flush(store, term)
+
+    def flush(self, store: Store, term: int) -> None:
+        """Hand the new lines to the audit log. The store's last entry has that term."""
+        if self._audit is None:
+            return
+        revision = store.revision
+        if store.applied_index > self._written_index:
+            position = Position(self._cluster_id(), store.applied_index, term, revision)
+            self._audit.add_changes(b"".join(self._lines), self._first_revision, position)
+            self._lines.clear()
+        self._first_revision = revision + 1
+
+    def hurry(self, index: int) -> bool:
+        """Ask for the lines up to an entry to be synced now. Return whether to wait for that."""
+        audit = self._audit
+        if audit is None or audit.problem or audit.synced_position.index >= index:
+            return False
+        audit.is_urgent.set()
+        return True
+
+    def record(self, store: Store, entry: Entry, outcome: Outcome | None) -> None:
+        """Call this after each entry. A Put needs the call only if it has ``touched`` the store."""
+        command = entry.data
+        while type(command) is Stamped or type(command) is IdempotentRequest:
+            command = command.command
+        if (new := entry.configuration) is not None:
+            for event in member_events(self._configuration, new):
+                self._add_event(store, event, new.time_ms, new.by or None)
+            self._configuration = new
+        # A retry changes nothing, and gets the outcome of its first attempt, with that revision.
+        elif outcome is not None and type(outcome) is not PutDone and _revision_of(outcome) == store.revision:
+            for event in EVENTS[type(command)](store, command, outcome):
+                self._add_event(store, event, *store.history.last_stamp)
+        if touched := store.touched:
+            if type(command) not in ENDING_KEYS and entry.index > self._written_index:
+                self._add_keys(store, touched)
+            touched.clear()
+
+    def _add_event(self, store: Store, event: Event, time_ms: int, by: str | None, note: str = "") -> None:
+        if store.applied_index <= self._written_index:
+            return
+        line = {"revision": store.revision, "time": time_text(time_ms), "by": by} | event
+        if self._audit is not None:
+            self._lines.append(line_of(line | {"note": note} if note else line))
+        if store.applied_index > self._logged_index:
+            details = {name: value for name, value in event.items() if name not in ("by", "action")}
+            _log.info(
+                "{action} {details} by {by}, at revision {revision} ({time})",
+                action=line["action"],
+                details=encode(details).decode(),
+                by=line["by"] or "an unknown author",
+                revision=store.revision,
+                time=line["time"] or "time unknown",
+            )
+
+    def _add_keys(self, store: Store, touched: list[Touch]) -> None:
+        """Nearly every write gets here, so this fills in a template instead of encoding a dict."""
+        if (stamp := store.history.last_stamp) != self._stamp:
+            self._stamp = time_ms, by, note = stamp
+            self._time_and_author = encode({"time": time_text(time_ms), "by": by})[1:-1]
+            self._note = b',"note":' + encode(note) if note else b""
+        revision = store.revision
+        for key, old, new in touched:
+            if not is_change(key, old, new):
+                continue
+            action = b"delete" if new is None else b"put"
+            ends = b',"ttl_ms":%d' % new.ttl_ms if new is not None and new.ttl_ms else b""
+            if type(new) is ExtraRecord and new.extras.lease:
+                ends += b',"lease":%d' % new.extras.lease
+            self._lines.append(
+                b'{"revision":%d,%b,"action":"%b","key":%b%b%b}\n'
+                % (revision, self._time_and_author, action, encode(key), ends, self._note)
+            )
+
+
+def _revision_of(outcome: Outcome) -> int | None:
+    """Most refusals have none."""
+    return getattr(outcome, "revision", None)
