@@ -25,6 +25,9 @@ x-node: &node
     MINICLOUD_ALLOW_TOKEN_REMOVAL:
     # With true, reads need a token, too. Only the variables that are listed here reach the nodes.
     MINICLOUD_AUTH_READS:
+    # With /data/audit, each node keeps an audit log in its volume.
+    MINICLOUD_AUDIT_DIR:
+    MINICLOUD_AUDIT_MAX_BYTES:
     # A cluster is created only when three empty nodes have met. So a node that has lost its volume never creates a second one.
     MINICLOUD_BOOTSTRAP_EXPECT: "3"
     # A running container can get a new IP address when it is reconnected, so listen for peers on all addresses.
