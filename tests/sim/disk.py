@@ -13,6 +13,8 @@ class Disk:
 
     def __init__(self) -> None:
         self.files = MemoryFiles()
+        self.audit_files = MemoryFiles()
+        """The folder of the audit log. See ``tests.sim.audit``."""
         self.on_slow: Callable[[float], None] = lambda seconds: None
         """Called with the time that the process waits for the disk."""
         self.on_crash: Callable[[], None] = lambda: None

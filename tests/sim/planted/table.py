@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from tests.sim.planted import (
+    audit,
     disk,
     elections,
     files,
@@ -53,6 +54,7 @@ for _each in (
     lasting,
     programs,
     revocations,
+    audit,
 ):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):
@@ -290,6 +292,9 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "edit_misses_waiting_commands": (12, "a revoked token changes nothing"),
     "token_checked_only_on_arrival": (82, "a revoked token sees no later write"),
     "granted_lock_is_refused": (22, "a write ahead of a revocation gets its outcome"),
+    "audit_lines_not_synced": (0, "the audit log has each change"),
+    "snapshot_leaves_no_gap": (0, "the audit log has each change"),
+    "snapshot_outruns_the_audit_log": (0, "a snapshot waits for the audit log"),
 }
 """For each bug, a seed that catches it (see ``hunt.plan_for``), and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted --known-first --update`` replaces those that no longer catch their bug.

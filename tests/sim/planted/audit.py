@@ -1,0 +1,28 @@
+"""Bugs that lose lines of the audit log."""
+
+from __future__ import annotations
+
+from minicloud.audit.changes import ChangeLog
+from minicloud.audit.log import AuditLog
+from minicloud.audit.rotation import RotatedFile
+from tests.sim.planted.patcher import Patcher, bug
+
+
+@bug("The audit log saves its position, but does not sync its lines.", needs_all_operations=True)
+def audit_lines_not_synced(patcher: Patcher) -> None:
+    def write(rotated, _size, data):
+        file = rotated._files.open_append(rotated.name)
+        file.write(data)
+        file.close()
+
+    patcher.set(RotatedFile, "_write", write)
+
+
+@bug("A node that has received a snapshot writes no gap.", needs_all_operations=True)
+def snapshot_leaves_no_gap(patcher: Patcher) -> None:
+    patcher.set(AuditLog, "gap_in_changes", lambda log, first, last: b"")
+
+
+@bug("A snapshot replaces entries whose lines are not synced yet.", needs_all_operations=True)
+def snapshot_outruns_the_audit_log(patcher: Patcher) -> None:
+    patcher.set(ChangeLog, "hurry", lambda change_log, index: False)
