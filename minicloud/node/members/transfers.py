@@ -25,15 +25,21 @@ async def transfer_leadership(driver: Driver, reactor: IReactorTime, node_id: st
     except LeaderOnly:
         raise NotLeader(driver.leader()) from None
     except Rejected as error:
-        raise TransferFailed(str(error) or "A transfer is under way.", has_begun=False) from None
+        raise _failure(str(error) or "A transfer is under way.", raft.leader_id, has_begun=False) from None
     driver.wake()
     while raft.leader_id != target:
         if not driver.is_running:
             raise NodeStopping
         if raft.role is Role.LEADER and raft.transfer_target is None:
-            raise TransferFailed(f"{target} did not take over in time. This node still leads.", has_begun=True)
+            raise _failure(f"{target} did not take over in time.", raft.leader_id, has_begun=True)
         if raft.role is not Role.LEADER and raft.leader_id not in (None, target, raft.node_id):
             raise TransferFailed(f"{raft.leader_id} was elected instead of {target}.", has_begun=True)
         if reactor.seconds() >= deadline_s:
-            raise TransferFailed(f"{target} did not take over in time.", has_begun=True)
+            raise _failure(f"{target} did not take over in time.", raft.leader_id, has_begun=True)
         await deferLater(reactor, TICK_S)
+
+
+def _failure(reason: str, leader_id: str | None, *, has_begun: bool) -> TransferFailed:
+    """Name the leader, because "this node" would mislead a client whose request was forwarded."""
+    leader = "No leader is known yet" if leader_id is None else f"{leader_id} still leads"
+    return TransferFailed(f"{reason.removesuffix('.')}. {leader}.", has_begun=has_begun)

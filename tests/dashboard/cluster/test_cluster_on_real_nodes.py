@@ -196,3 +196,15 @@ async def test_different_data_is_shown(browser: Browser, tmp_path: Path) -> None
         cluster.members["node1"].succeed("POST", "/raft/verify")
         await page.until(f"{BANNER_TITLE} === 'Different data'")
         await page.until_text("banner-text", "node3 agrees with no other node")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_failed_transfer_names_the_leader(browser: Browser, cluster: Cluster) -> None:
+    leader = cluster.leader()
+    serving, target = cluster.others(leader)
+    page = await open_dashboard(browser, cluster, serving)
+    page.expect_errors("status of 504")
+    await click_on_card(page, f"Make {target} the leader")
+    cluster.kill(target)
+    await page.click("confirm-apply")
+    await page.until_text("confirm-message", f"{target} did not take over in time. {leader} still leads.")

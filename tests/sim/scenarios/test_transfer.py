@@ -60,6 +60,7 @@ def test_a_leadership_transfer_is_aborted_after_one_election_timeout(what):
     world.until(lambda: transfer.is_there, ELECTION_S, "the response to the transfer")
     assert isinstance(transfer.error, TransferFailed)
     assert transfer.error.has_begun
+    assert str(transfer.error).endswith(f" {leader.node_id} still leads.")
     assert leads(leader)
     assert leader.raft.current_term == term
     check(world)
