@@ -149,3 +149,11 @@ async def test_the_sidebar_shows_the_last_page_in_its_group(browser: Browser, no
     assert await page.evaluate(f"{current}.closest('ul').previousElementSibling.textContent") == title
     assert 0 < await page.evaluate(f"{current}.getBoundingClientRect().bottom") < 600
     assert await page.evaluate("scrollY") == 0
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_manual_says_who_changed_a_key(browser: Browser, nodes: FakeNodes) -> None:
+    page = await browser.open(docs_url(nodes, "README.md"))
+    for query in ("who changed this key", "Who changed a key?"):
+        await search(page, query)
+        assert "/history.md#" in await page.evaluate("document.querySelector('.search-results a').href")
