@@ -18,6 +18,7 @@ TYPO = {"newest_revision": 2, "lacks": ["POOL"], "lacks_count": 1}
 CONFIRMED = {"checked_revision": 99}
 """As if the instance had checked its settings after the command began."""
 FAILED = {**TYPO, "has_failed": True, "reason": "the program ended with status 1"}
+CRASHED = {"has_ended": True, "reason": "the program ended with status 1"}
 
 
 @frozen
@@ -95,6 +96,24 @@ def test_a_process_that_is_still_stopping_is_named_and_stays_stopped_for_scripts
     assert b"stopping" in cloudctl("rollout", "shop", "-o", "table").out
     found = json.loads(cloudctl("rollout", "shop", "-o", "json").out)["services"][0]["instances"][0]
     assert (found["state"], found["is_stopping"]) == ("stopped", True)
+
+
+def test_a_crash_fails_only_the_named_service(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "stopped", **CRASHED)
+    done = cloudctl("rollout", "shop", "-o", "json")
+    assert (done.status, json.loads(done.out)["result"]) == (4, "failed")
+    assert done.err.startswith("shop: the program has ended with an error, and no instance runs.")
+    assert cloudctl("rollout").status == 3
+    records.now("web1", "current", service="blog", **CONFIRMED)
+    done = cloudctl("rollout")
+    assert (done.status, "shop: the program has ended" in done.err) == (0, True)
+
+
+def test_after_a_crash_a_wait_lasts_until_a_successor_has_passed(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "stopped", **CRASHED)
+    assert cloudctl("rollout", "shop", "--wait", "2s").status == 4
+    records.later(5, "web2", "current", **CONFIRMED)
+    assert cloudctl("rollout", "shop", "--wait", "1m").status == 0
 
 
 def test_after_a_failure_a_wait_lasts_until_no_instance_will_be_stopped(records: Records, cloudctl: Cloudctl) -> None:
