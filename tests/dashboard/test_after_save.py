@@ -649,10 +649,29 @@ async def test_both_views_follow_the_health_after_the_trial(node: Node, browser:
 
 
 @pytest_twisted.ensureDeferred
-async def test_an_instance_that_was_silent_before_is_not_held_against_a_save(node: Node, browser: Browser) -> None:
+async def test_an_instance_that_was_silent_before_keeps_a_save_amber(node: Node, browser: Browser) -> None:
     keys = await open_pool(browser, node)
     publish(node, "shop", "a", OLD)
     publish(node, "shop", "b", OLD, ttl_s=44)
     revision = revision_in(await keys.edit("9"))
+    await keys.page.until_text("key-remarks", "Waiting for shop (0 of 2)")
+    send(node, "DELETE", f"/kv/{record_key('shop', 'b')}")  # The record expires.
     await confirm(keys.page, node, revision)
-    await until_remarks(keys.page, ["none", "shop: b was already silent before your change."], applied(revision))
+    await keys.page.until_text("key-remarks", "shop: 1 of 2 instances report")
+    assert "shop: b was already silent before your change." in await keys.page.text("key-remarks")
+    assert await level_of(keys.page, "key-services") == "warn"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_saved_key_that_no_service_reads_is_named(node: Node, browser: Browser) -> None:
+    publish(node, "shop", "a", OLD)
+    table = FolderPage(await open_keys(browser, node))
+    await table.page.click("folder-show")
+    await table.page.click("folder-edit")
+    await table.change("shop/pool", "9")
+    await table.add("shp/mode", "fast")
+    revision = revision_in(await table.save())
+    await confirm(table.page, node, revision)
+    unread = ["none", "No service that this page sees reads shp/mode."]
+    await until_remarks(table.page, unread, ["none", applied(revision)[1]], element="folder-services")
+    send(node, "DELETE", "/kv/shp/mode")

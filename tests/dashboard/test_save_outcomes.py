@@ -33,6 +33,7 @@ STARTING = {"state": InstanceState.STARTING}
 ON_TRIAL = {"state": InstanceState.ON_TRIAL}
 WAITING = {"state": InstanceState.WAITING}
 DOWN = {"state": InstanceState.DOWN, "reason": "status 1", "has_ended": True}
+CRASHED = DOWN | STOPPED
 UNHEALTHY = {"state": InstanceState.UNHEALTHY, "reason": "no response"}
 POOL_IS_IDLE = {"ineffective_keys": ("shop/pool", "shop/port")}
 REFUSED = {"state": InstanceState.REFUSED, "has_failed": True, "reason": "'shop/pool' is wrong"}
@@ -52,6 +53,7 @@ REPLACED = "warn: shop: 1 of 1 instances stopped reporting. Started since: 1."
 NO_EFFECT = "none: shop has read it, but reports no effect"
 MAYBE = "It may have had this value, another prefix may override it, or on_change may still be running."
 OVERRIDDEN = "A later prefix may override it, or the program had this value, or prefers its own."
+WAS_SILENT = "already silent before your change. An instance that is only cut off still runs its earlier settings."
 AGAIN = "none: shop is current again. It goes on with settings that it already had."
 
 
@@ -65,10 +67,14 @@ def shop(**instances: dict[str, Any]) -> Records:
     return [item("shop", name, **fields) for name, fields in instances.items()]
 
 
-def applied(instances: int, service: str = "shop", level: str = "ok") -> str:
-    return (
-        f"{level}: {service}: {instances} of {instances} instances report that they have applied revision {SAVED_AT}."
-    )
+def mark(instance: str) -> dict[str, Any]:
+    """Return the mark of a process that is stopping with the earlier settings."""
+    return item("shop", instance, **OLD) | {"key": f"rollout/shop/lock/stopping/{instance}"}
+
+
+def applied(instances: int, service: str = "shop", level: str = "ok", of: int | None = None) -> str:
+    share = f"{instances} of {of or instances}"
+    return f"{level}: {service}: {share} instances report that they have applied revision {SAVED_AT}."
 
 
 ONE = shop(a=OLD)
@@ -208,11 +214,11 @@ OUTCOMES = {
     "a stop much later": Outcome(ONE, {10: shop(a=CURRENT), 999: []}, [DEAD]),
     # Later instances
     "a deploy, or a crash loop": Outcome(ONE, {1: [], 99: shop(b=CURRENT)}, [REPLACED]),
-    "a further instance": Outcome(ONE, {10: shop(a=CURRENT, b=CURRENT)}, [applied(1)]),
+    "a further instance": Outcome(ONE, {10: shop(a=CURRENT, b=CURRENT)}, [applied(2)]),
     "a further instance is killed": Outcome(
         ONE,
         {30: shop(a=CURRENT, b=CURRENT | SILENT)},
-        ["warn: shop: 1 of 1 later instances stopped reporting.", applied(1, level="none")],
+        ["warn: shop: 1 of 1 later instances stopped reporting.", applied(1, level="none", of=2)],
     ),
     "a service that starts later": Outcome([], {10: shop(a=CURRENT)}, []),
     "a service that starts later, and refuses": Outcome([], {10: shop(a=BLAMES_POOL)}, [REFUSES]),
@@ -253,12 +259,34 @@ OUTCOMES = {
     "silent before": Outcome(
         shop(a=OLD, b=OLD | SILENT),
         {10: shop(a=CURRENT, b=OLD | SILENT), 60: shop(a=CURRENT)},
-        ["none: shop: b was already silent before your change.", applied(1)],
+        [f"warn: shop: b was {WAS_SILENT}", applied(1, level="none", of=2)],
     ),
+    "silent before, while the other has yet to report": Outcome(
+        shop(a=OLD, b=OLD | SILENT),
+        {1: shop(a=OLD, b=OLD | SILENT)},
+        [f"warn: shop: b was {WAS_SILENT}", "none: Waiting for shop (0 of 2)…"],
+    ),
+    "silent before, while the other refuses": Outcome(
+        shop(a=OLD, b=OLD | SILENT),
+        {1: shop(a=BLAMES_POOL, b=OLD | SILENT)},
+        ["bad: shop has refused this (1 of 2): expected int", f"warn: shop: b was {WAS_SILENT}"],
+    ),
+    "silent before, and then stopped in order": Outcome(
+        shop(a=OLD, b=OLD | SILENT), {30: shop(a=CURRENT, b=STOPPED | SILENT)}, [applied(1)]
+    ),
+    "stopped in order long before": Outcome(
+        shop(a=OLD, b=STOPPED | SILENT), {10: shop(a=CURRENT, b=STOPPED | SILENT)}, [applied(1)]
+    ),
+    "still stopping": Outcome(
+        [*ONE, mark("b")],
+        {10: [*shop(a=CURRENT), mark("b")]},
+        ["none: Waiting for shop (1 of 2)… Instances: 1 stopping."],
+    ),
+    "no longer stopping": Outcome([*ONE, mark("b")], {10: shop(a=CURRENT, b=STOPPED)}, [applied(1)]),
     "all were silent before": Outcome(
         shop(a=OLD | SILENT, b=OLD | SILENT),
         {10: shop(a=OLD | SILENT)},
-        ["none: shop: a and b were already silent before your change."],
+        [f"warn: shop: a and b were {WAS_SILENT}"],
     ),
     "silent before, and back": Outcome(shop(a=OLD, b=OLD | SILENT), {10: shop(a=CURRENT, b=CURRENT)}, [applied(2)]),
     "unhealthy before": Outcome(
@@ -272,6 +300,29 @@ OUTCOMES = {
     ),
     "repaired, and started again": Outcome(
         shop(a=OLD | DOWN), {1: [], 10: shop(b=CURRENT)}, ["none: shop is current again."]
+    ),
+    "repaired after a crash": Outcome(
+        shop(a=OLD | CRASHED), {1: shop(a=OLD | CRASHED), 10: shop(b=CURRENT)}, ["none: shop is current again."]
+    ),
+    # Keys without a reader
+    "one of two keys has no reader": Outcome(
+        ONE,
+        {10: shop(a=CURRENT)},
+        ["none: No service that this page sees reads shp/mode.", applied(1, level="none")],
+        save={"keys": ["shop/pool", "shp/mode"], "folder": ""},
+    ),
+    "no key has a reader": Outcome(ONE, {10: shop(a=CURRENT)}, [], save={"keys": ["shp/a", "shp/b"], "folder": ""}),
+    "each key has another reader": Outcome(
+        [item("blog", "a", prefixes=("blog/",)), *ONE],
+        {10: [item("blog", "a", prefixes=("blog/",), **CURRENT), *shop(a=CURRENT)]},
+        [applied(1, "blog"), applied(1)],
+        save={"keys": ["blog/title", "shop/pool"], "folder": ""},
+    ),
+    "only a stopped instance has read one key": Outcome(
+        shop(a=OLD, b=STOPPED | {"prefixes": ("shop/", "old/")}),
+        {10: shop(a=CURRENT)},
+        ["none: No service that this page sees reads old/mode.", applied(1, level="none")],
+        save={"keys": ["old/mode", "shop/pool"], "folder": ""},
     ),
     # A failure, and then a stop
     "refused, and stopped": Outcome(ONE, {1: shop(a=BLAMES_POOL), 5: []}, [REFUSES, DEAD]),
