@@ -58,6 +58,8 @@ function startViews() {
     if (focusedView?.hidden) $(`${view}-title`).focus();
   };
   addEventListener("hashchange", show);
+  // The browser's Back would leave a dialog over another view.
+  addEventListener("popstate", () => document.querySelectorAll("dialog[open]").forEach((dialog) => dialog.close()));
   show();
   document.querySelector("a.skip").addEventListener("click", (event) => {
     event.preventDefault(); // Keeps the hash, which selects the view.

@@ -1,5 +1,6 @@
-"""On a phone, the panel replaces the tree, and the browser's Back returns to the tree."""
+"""The browser's Back closes a dialog. On a phone, where the panel replaces the tree, it returns to the tree."""
 
+import pytest
 import pytest_twisted
 
 from tests.dashboard.support.browser import Browser
@@ -52,3 +53,33 @@ async def test_back_keeps_the_draft_of_a_new_key(browser: Browser, nodes: FakeNo
     await keys.answer("no")
     await keys.page.until(EDITOR)
     assert await keys.editor_text() == "draft"
+
+
+@pytest.mark.parametrize("button", ["key-copy", "delete"])
+@pytest_twisted.ensureDeferred
+async def test_back_closes_a_dialog(browser: Browser, nodes: FakeNodes, button: str) -> None:
+    nodes.put("color")
+    keys = KeysPage(await browser.open(nodes.url()))
+    await keys.select("color")
+    await keys.page.click(button)
+    await keys.page.until("document.querySelector('dialog[open]')")
+    await keys.page.evaluate("history.back()")
+    await keys.page.until("!document.getElementById('cluster').hidden && !document.querySelector('dialog[open]')")
+    assert nodes.record("color") is not None
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_question_that_back_has_closed_does_not_take_the_next_answer(
+    browser: Browser, nodes: FakeNodes
+) -> None:
+    nodes.put_all("age")
+    nodes.put("limits", b"{}")
+    keys = await KeysPage.open_key(browser, nodes, "age")
+    await keys.select("limits")
+    await keys.begin_edit("{")
+    await keys.click("save", "Save broken JSON?", "question-title")
+    await keys.page.evaluate("history.back()")
+    await keys.page.until_text("question-title", "Discard your changes?")
+    await keys.answer("yes")
+    await keys.page.until_text("value-title", "age")
+    assert nodes.record("limits").value == b"{}"
