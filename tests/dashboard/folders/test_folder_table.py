@@ -667,3 +667,16 @@ async def test_a_new_name_is_compared_with_the_keys_beyond_the_table(node: Node,
     table = await edit_shop(browser, node)
     await table.add("LEVEL", "debug")
     assert "“LEVEL” and “level” give the same variable" in await table.review()
+
+
+@pytest.mark.parametrize(("text", "title"), [("hunter/2/x", "All keys"), ("shop/db/hunter", "shop/db/")])
+@pytest_twisted.ensureDeferred
+async def test_a_search_text_gets_into_a_url_only_as_an_existing_folder(
+    node: Node, browser: Browser, text: str, title: str
+) -> None:
+    table = await open_keys(browser, node)
+    await table.keys.search(text)
+    await table.page.click("folder-show")
+    await table.until_shown(title)
+    urls = [await table.page.evaluate("location.href"), *table.page.requests.values()]
+    assert [url for url in urls if "hunter" in url] == []
