@@ -1,46 +1,70 @@
 // What the token may do, so that the page offers nothing else. Without a valid token it offers everything, and asks for one when needed.
 
-import { getJson, isRequestError, isUnauthorized, READ_TIMEOUT_MS, token } from "./api.js";
+import { isRequestError, isUnauthorized, onRefusal, readRightsOf, token } from "./api.js";
+import { onClick } from "./dom.js";
 
-const RETRY_MS = 5000;
+/** The shortest time between two reads of one token's rights. */
+const PAUSE_MS = 5000;
 const UNKNOWN = { role: "none", prefixes: [], read_prefixes: [] };
 
 /** The response of /rights, and `readsAllKeys`. */
 let current = UNKNOWN;
-let retryTimer = 0;
+/** Nonzero while a further read waits for the end of the pause. */
+let timer = 0;
+let readAt = -Infinity;
+/** Counts the reads. Only the response to the last one is used. */
+let reads = 0;
+/** Whether the listeners have yet to learn of the rights of the page's token. */
+let isNewToken = true;
 /** The rights of the last token that the node has accepted, or null. */
 let accepted = null;
 const listeners = [];
 
 export function startRights() {
-  token.onSet(load);
+  token.onSet(() => {
+    isNewToken = true;
+    load();
+  });
+  // The token may have been revoked or edited.
+  onRefusal(loadAfterPause);
+  for (const id of ["refresh", "recent-show", "locks-show"]) onClick(id, loadAfterPause);
   load();
 }
 
+function loadAfterPause() {
+  timer ||= setTimeout(load, readAt + PAUSE_MS - performance.now());
+}
+
 async function load() {
-  const sent = token.get();
-  let found = UNKNOWN;
-  clearTimeout(retryTimer);
+  const [own, sent] = [(reads += 1), token.get()];
+  clearTimeout(timer);
+  [timer, readAt] = [0, performance.now()];
+  let [found, hasFailed] = [UNKNOWN, false];
   try {
-    found = await getJson("rights", AbortSignal.timeout(READ_TIMEOUT_MS));
-    if (found.prefixes?.length > 0) found.readsAllKeys = await mayListAllKeys();
+    found = await readRightsOf(sent);
+    if (found.prefixes?.length > 0) found.readsAllKeys = await mayListAllKeys(sent);
   } catch (error) {
     if (!isRequestError(error)) throw error;
-    if (isUnauthorized(error)) found = { ...UNKNOWN, isRejected: true };
-    else retryTimer = setTimeout(load, RETRY_MS);
+    if (isUnauthorized(error)) found = { isRejected: true };
+    else hasFailed = true;
   }
-  if (token.get() !== sent) return;
-  current = { ...UNKNOWN, ...found };
+  if (own !== reads || token.get() !== sent) return;
+  if (hasFailed) loadAfterPause();
+  const rights = { ...UNKNOWN, ...found };
+  // The listeners repeat their requests, which could be refused again.
+  if (!isNewToken && (hasFailed || JSON.stringify(rights) === JSON.stringify(current))) return;
+  const isSameToken = !isNewToken;
+  [current, isNewToken] = [rights, false];
   if (sent !== "" && current.role !== "none") accepted = current;
   // base.css hides the classes "for-admin" and "for-writers" accordingly.
   document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";
-  listeners.forEach((listener) => listener());
+  listeners.forEach((listener) => listener(isSameToken));
 }
 
 /** Without the setting auth_reads, a node shows all keys to every token. /rights does not tell, so we try it. */
-async function mayListAllKeys() {
+async function mayListAllKeys(sent) {
   try {
-    await getJson("kv?keys_only=true&limit=1&stale=true", AbortSignal.timeout(READ_TIMEOUT_MS));
+    await readRightsOf(sent, "kv?keys_only=true&limit=1&stale=true");
     return true;
   } catch (error) {
     if (error.code !== "forbidden") throw error;
@@ -48,9 +72,13 @@ async function mayListAllKeys() {
   }
 }
 
-/** Calls `listener()` whenever the rights were read. */
+/** Calls `listener(isSameToken)` when the rights of a new token were read, and whenever they have changed. */
 export function onRights(listener) {
   listeners.push(listener);
+}
+
+export function currentRights() {
+  return current;
 }
 
 /** Whether the node has accepted a token since the page was loaded. That token may have expired since. */
@@ -64,11 +92,6 @@ export function acceptedRights() {
 
 export function isTokenRejected() {
   return current.isRejected === true;
-}
-
-/** Call this after a 401. If a token that has worked was revoked, the page then stops saying what it may do. */
-export function checkRightsAgain() {
-  if (token.get() !== "" && current.role !== "none") load();
 }
 
 /** Returns how the history names the token's author, "(rejected)", or null if that is not known. */

@@ -2,7 +2,7 @@
 
 import { changeFailure, ErrorResponse, isOutcomeUnknown, isUnauthorized, token } from "../api.js";
 import { showMessage } from "../dom.js";
-import { checkRightsAgain, hasSignedIn } from "../rights.js";
+import { hasSignedIn } from "../rights.js";
 import { askForToken, askToSignIn, rejectionText } from "../token.js";
 import { untilNextToken } from "../token-requests.js";
 
@@ -67,7 +67,6 @@ function needsToken(error, place, repeat) {
   }
   waiting.set(place, repeat);
   rejectedToken = token.get();
-  checkRightsAgain();
   // If a token expires, the view stays, because the user may be in the middle of an edit.
   if (place in VIEW_OF && !hasSignedIn()) {
     askToSignIn(VIEW_OF[place]);

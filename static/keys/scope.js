@@ -2,13 +2,13 @@
 
 import { ErrorResponse, token } from "../api.js";
 import { $, element, setText } from "../dom.js";
-import { isTokenRejected, onRights } from "../rights.js";
+import { currentRights, isTokenRejected, mayRead, onRights, ownPrefixes } from "../rights.js";
 import { linkedKey } from "./link.js";
 import { spelledOut } from "./names.js";
 
 /** The prefixes that the token may read; empty if it reaches all keys, or until the node has refused a request. */
 let prefixes = [];
-/** The body of that refusal, which has the token's rights. */
+/** The token's rights: from the body of that refusal, or from a later read. */
 let rights = null;
 let current = "";
 let onChange = null;
@@ -19,7 +19,17 @@ export function startScope(callback) {
   $("keys-prefix").addEventListener("change", () => choose(prefixes[$("keys-prefix").selectedIndex]));
   // Another token may reach more.
   token.onSet(() => prefixes.length > 0 && use([], ""));
-  onRights(() => ($("keys-scope").hidden = prefixes.length === 0 || isTokenRejected()));
+  onRights(followRights);
+}
+
+function followRights() {
+  if (prefixes.length > 0 && currentRights().role === "application") {
+    rights = { ...currentRights(), token_name: currentRights().name };
+    const named = mayRead("") ? [] : ownPrefixes();
+    if (JSON.stringify(named) === JSON.stringify(prefixes)) showRights();
+    else use(named, named.includes(current) ? current : (named[0] ?? ""));
+  }
+  $("keys-scope").hidden = prefixes.length === 0 || isTokenRejected();
 }
 
 /** Returns the prefix of all keys that the view lists and watches. */
@@ -58,9 +68,13 @@ function use(named, prefix) {
 function choose(prefix) {
   current = prefix;
   $("keys-prefix").selectedIndex = prefixes.indexOf(prefix);
-  if (prefix !== "") setText("keys-scope-text", `The token “${rights.token_name}” may ${rightTo(prefix)} keys that begin with`);
-  $("new-key").hidden = prefix !== "" && !rights.prefixes.some((each) => each.startsWith(prefix));
+  showRights();
   onChange();
+}
+
+function showRights() {
+  if (current !== "") setText("keys-scope-text", `The token “${rights.token_name}” may ${rightTo(current)} keys that begin with`);
+  $("new-key").hidden = current !== "" && !rights.prefixes.some((each) => each.startsWith(current));
 }
 
 function rightTo(prefix) {

@@ -26,9 +26,9 @@ let failure = "";
 const say = (level, text) => showMessage("locks-message", level, text);
 
 export function startLocks() {
-  const onPrefix = () => {
+  const onPrefix = (keepsMessage) => {
     for (const list of LISTS) Object.assign(list, { cursors: [], rows: new Map() });
-    say("none", (failure = ""));
+    if (!keepsMessage) say("none", (failure = ""));
     restart();
   };
   prefix = startPrefix("locks", onPrefix, mayRead);

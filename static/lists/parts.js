@@ -5,16 +5,17 @@ import { showKey, showText, spelledOut } from "../keys/names.js";
 import { onRights, ownPrefixes, reaches } from "../rights.js";
 
 /**
- * Calls `onChange()` when the view appears or disappears, and when its prefix or the token changes. The first call waits for the rights.
+ * Calls `onChange(keepsMessage)` when the view appears or disappears, and when its prefix, the token or its rights change. The first call waits
+ * for the rights. `keepsMessage` is true if only the rights have changed: the view's message may be the refusal that revealed that.
  * `mayList(prefix)` tells whether the token may list a prefix in this view. Returns a function that returns the prefix.
  */
 export function startPrefix(view, onChange, mayList = reaches) {
   const field = $(`${view}-prefix`);
   let [prefix, typed] = [null, ""];
   let wasHidden = $(view).hidden;
-  const use = (text) => {
+  const use = (text, keepsMessage = false) => {
     prefix = field.value = text;
-    onChange();
+    onChange(keepsMessage);
   };
   field.form.addEventListener("submit", (event) => {
     event.preventDefault();
@@ -25,12 +26,13 @@ export function startPrefix(view, onChange, mayList = reaches) {
     if (prefix !== null && wasHidden !== $(view).hidden) onChange();
     wasHidden = $(view).hidden;
   });
-  onRights(() => {
+  onRights((isSameToken) => {
     const buttons = ownPrefixes().map((each) => smallButton(spelledOut(each), () => use(each)));
     $(`${view}-prefixes`).replaceChildren(...(buttons.length > 0 ? ["The token reaches", ...buttons] : []));
     const draft = field.value;
     const isTyping = draft !== (prefix ?? "");
-    use(mayList(typed) ? typed : ownPrefixes()[0]);
+    const wanted = isSameToken ? prefix : typed;
+    use(mayList(wanted) ? wanted : ownPrefixes()[0], isSameToken);
     if (isTyping) field.value = draft;
   });
   return () => prefix;

@@ -27,6 +27,11 @@ export function readablePrefixes(prefix) {
   return ownPrefixes().filter((/** @type {string} */ own) => own.startsWith(prefix));
 }
 
+/** @param {string} name */
+export function mayReadService(name) {
+  return readablePrefixes(`${SERVICES_PREFIX}${name}/lock/`).length > 0;
+}
+
 /**
  * @param {{isStale: boolean}} options A stale read does not ask the leader.
  * @returns {Promise<Listing>}

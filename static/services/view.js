@@ -11,7 +11,7 @@ import { onRights } from "../rights.js";
 import { count } from "../text.js";
 import { showCards } from "./cards.js";
 import { keepRedrawing, nextRedraw, now } from "./clock.js";
-import { listRecords, readablePrefixes } from "./listing.js";
+import { listRecords, mayReadService, readablePrefixes } from "./listing.js";
 import { agedBy, servicesIn } from "./overview.js";
 import { SERVICES_PREFIX } from "./records.js";
 
@@ -30,6 +30,11 @@ const MAX_NAMED = 3;
 
 /** @type {Service[]} */
 let services = [];
+/**
+ * The names of the services that the page has seen, but may no longer read.
+ * @type {string[]}
+ */
+let unreadable = [];
 /** When the ages of their records were last known. Without a leader, those ages stand still. */
 let agesKnownAt = -Infinity;
 /** @type {((listing: Listing | null) => void)[]} */
@@ -142,10 +147,12 @@ async function refresh() {
     if (!isRequestError(error)) throw error;
     if (own !== restarts) return;
     if (error instanceof ErrorResponse && ["unauthorized", "forbidden"].includes(error.code)) {
+      readIndex = null;
       showRefusal(error);
-      return; // Only another token can help, and that restarts the reads.
+      if (error.code === "unauthorized") return; // Only another token can help, and that restarts the reads.
+    } else {
+      showOutOfDate(/** @type {Error} */ (error));
     }
-    showOutOfDate(/** @type {Error} */ (error));
   }
   quickReads.left = quickReads.areWanted() ? quickReads.left - 1 : 0;
   const isUrgent = isShown() || quickReads.left > 0 || needsReadBy(now() + BACKGROUND_PAUSE_MS + SLOW_READ_MS);
@@ -154,14 +161,17 @@ async function refresh() {
 
 /** @param {Listing | null} listing Null if the node has refused to show the records. */
 function show(listing) {
+  const seen = [...unreadable, ...services.map(({ name }) => name)];
+  unreadable = seen.filter((name) => listing === null || !mayReadService(name));
   services = servicesIn(listing?.items ?? []);
-  showInHeader(services.filter(({ needsAttention }) => needsAttention));
+  const unknown = unreadable.length === 0 ? "" : `State unknown, because the token may no longer read it: ${someOf(unreadable)}`;
+  showInHeader(services.filter(({ needsAttention }) => needsAttention), unknown);
   if (listing !== null && node.hasLeader) agesKnownAt = listing.readAt;
   const mayRead = readablePrefixes(SERVICES_PREFIX).length > 0;
-  byId("no-services").hidden = services.length > 0;
+  byId("no-services").hidden = services.length > 0 || unknown !== "";
   setText("no-services-title", mayRead ? "No services yet" : "Your token may not read any service");
   byId("no-services-rights").hidden = mayRead;
-  showMessage("services-message", "none", "");
+  showMessage("services-message", unknown ? "warn" : "none", unknown);
   showList();
   listeners.forEach((listener) => listener(node.hasLeader ? listing : null));
 }
@@ -195,13 +205,21 @@ function summaryOf(all) {
   return `${count(done.length)} of ${count(all.length)} up to date`;
 }
 
-/** @param {Service[]} failed */
-function showInHeader(failed) {
-  const names = failed.slice(0, MAX_NAMED).map(({ name }) => spelledOut(name));
-  const more = failed.length > MAX_NAMED ? ` and ${count(failed.length - MAX_NAMED)} more` : "";
-  const text = failed.length === 0 ? "" : `Failed or down: ${names.join(", ")}${more}`;
+/** @param {string[]} names */
+function someOf(names) {
+  const more = names.length > MAX_NAMED ? ` and ${count(names.length - MAX_NAMED)} more` : "";
+  return names.slice(0, MAX_NAMED).map((name) => spelledOut(name)).join(", ") + more;
+}
+
+/**
+ * @param {Service[]} failed
+ * @param {string} unknown Names the services that can no longer be read, if there are any.
+ */
+function showInHeader(failed, unknown) {
+  const failures = failed.length === 0 ? "" : `Failed or down: ${someOf(failed.map(({ name }) => name))}`;
+  const text = [failures, unknown].filter(Boolean).join(". ");
   setText("services-alert", text);
-  setText("services-mark", failed.length === 0 ? "" : count(failed.length));
+  setText("services-mark", (failures && count(failed.length)) + (unknown && "?"));
   byId("to-services").classList.toggle("failed", failed.length > 0);
   byId("to-services").title = text;
 }
