@@ -2,13 +2,15 @@
 
 import { $, onClick, setText } from "../dom.js";
 import { showTexts } from "./diff-table.js";
-import { compareExpiries } from "./expiry.js";
+import { compareExpiries, expires, withFormExpiry } from "./expiry.js";
 import { formatsOf } from "./formats.js";
 import { showKey } from "./names.js";
 import { focusInPanel, showPart } from "./panel.js";
 import { showWarning } from "./ties.js";
 import { size } from "../text.js";
 import { followSwitch } from "../values/masks.js";
+
+const TITLES_IF_GONE = { deleted: "Another client deleted this key", expired: "This key has expired", gone: "This key has expired, or was deleted" };
 
 export function startConflict({ onOverwrite, onUseTheirs, onKeepEditing }) {
   onClick("overwrite", onOverwrite);
@@ -24,9 +26,9 @@ export function showConflict(theirs, mine, mayBeOwn) {
   showKey($("conflict-key"), mine.key);
   const base = mine.base === null ? "as a new key" : `from revision ${mine.base.revision}`;
   setText("mine-head", `Mine, ${base}`);
-  setText("theirs-head", theirs === null ? "Theirs: deleted" : `Theirs, revision ${theirs.revision}`);
+  setText("theirs-head", theirs === null ? `Theirs: ${endOf(mine)}` : `Theirs, revision ${theirs.revision}`);
   setText("conflict-title", titleOf(theirs, mine, mayBeOwn));
-  setText("overwrite", theirs === null ? "Create it again" : "Overwrite theirs");
+  setText("overwrite", theirs === null ? `Create it again${withFormExpiry(mine, null) === null ? "…" : ""}` : "Overwrite theirs");
   setText("use-theirs", theirs === null ? "Discard mine" : "Use theirs");
   showWarning($("conflict-warning"), theirs, mine.keepsExpiry);
   setText("conflict-expiry", compareExpiries(theirs, mine));
@@ -38,8 +40,15 @@ export function showConflict(theirs, mine, mayBeOwn) {
 
 function titleOf(theirs, mine, mayBeOwn) {
   if (mayBeOwn) return "Your earlier attempt may have succeeded";
-  if (theirs === null) return "Another client deleted this key";
+  if (theirs === null) return TITLES_IF_GONE[endOf(mine)];
   return mine.base === null ? "This key already exists" : "Another client changed this key";
+}
+
+/** Says why a key is gone. Only the watch knows for sure, and it may have been interrupted. */
+function endOf({ base, lastEvent }) {
+  if (lastEvent === "delete") return "deleted";
+  if (lastEvent === "expire" || (!lastEvent && base?.expiresAt && base.expiresAt <= Date.now())) return "expired";
+  return expires(base) ? "gone" : "deleted";
 }
 
 function showDiff(theirs, mine) {

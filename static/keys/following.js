@@ -2,7 +2,7 @@
 
 import { onClick } from "../dom.js";
 import { onKeyChanged, reloadFolder } from "../folder/view.js";
-import { showOutdated } from "./editor.js";
+import { noteEvent, showOutdated } from "./editor.js";
 import { reloadHistory } from "./history.js";
 import { showAtValue } from "./messages.js";
 import { isLocked } from "./panel.js";
@@ -47,6 +47,7 @@ export function readAll() {
 
 function collect(change) {
   onKeyChanged(change.key);
+  noteEvent(change);
   const isUpdate = change.isUpdate && changes.get(change.key)?.isUpdate !== false;
   changes.set(change.key, { ...change, isUpdate });
   treeTimer ||= setTimeout(showInTree, pauseOfTree());

@@ -9,7 +9,8 @@ import { countDeletes, readMoreKeys, SHOWN_KEYS } from "./revisions.js";
 
 /** @import { Revision, Version } from "./revisions.js" */
 
-const WRITES = { put: "changed", absent: "created", unknown: "written; its earlier value is not known" };
+/** To the history, a key with a TTL or a lease is absent. */
+const WRITES = { put: "changed", absent: "written; had no permanent value", unknown: "written; its earlier value is not known" };
 
 /**
  * Returns the list, and the button if the list lacks keys.

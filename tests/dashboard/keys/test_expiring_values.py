@@ -89,3 +89,46 @@ async def test_the_page_warns_before_a_value_is_lost_for_good(
     await page.click("delete")
     await page.until_text("question-title", "Delete this key?")
     assert await page.text("question-warning") == warning
+
+
+@pytest_twisted.ensureDeferred
+async def test_changes_does_not_call_a_key_new_that_had_a_ttl(browser: Browser, node: Node) -> None:
+    send(node, "PUT", "/history-rules?prefix=")
+    keys = await open_new(browser, node, "timed/banner", "ttl=1h")
+    revision = send(node, "PUT", "/kv/timed/banner", b"permanent")["revision"]
+    await keys.page.evaluate("location.hash = '#recent/prefix=timed%2F'")
+    await keys.page.until_text("recent-log", "written; had no permanent value")
+    await keys.page.click(f"undo-{revision}")
+    await keys.page.until_text("question-changes", "is deleted; had no permanent value")
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_a_key_that_expires_during_an_edit_is_created_again_with_one_click(browser: Browser, node: Node) -> None:
+    keys = await open_new(browser, node, "notice", "ttl=2h")
+    keys.page.expect_errors("status of 412", "status of 404")
+    await keys.begin_edit("mine")
+    send(node, "PUT", "/kv/notice?ttl=100ms", b"old")
+    await keys.message("This key has expired.")
+    await keys.click("save", "Not saved")
+    assert await keys.page.text("conflict-title") == "This key has expired"
+    assert await keys.page.text("theirs-head") == "Theirs: expired"
+    assert (await keys.page.text("conflict-expiry")).startswith("Created again, it expires after ")
+    await keys.click("overwrite", "Created at revision")
+    assert (stored(node, "notice")["value"], hours_left(node, "notice")) == ("mine", 2)
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_key_whose_lease_has_ended_is_created_as_soon_as_it_has_an_expiry(browser: Browser, node: Node) -> None:
+    lease = send(node, "POST", "/leases?ttl=1h")["id"]
+    keys = await open_new(browser, node, "orphan", f"lease={lease}")
+    keys.page.expect_errors("status of 412", "status of 404")
+    await keys.begin_edit("mine")
+    send(node, "DELETE", f"/leases/{lease}")
+    await keys.message("This key ")
+    await keys.click("save", "Not saved")
+    await keys.click("overwrite", "This key is gone, so it has no expiry to keep.")
+    await keys.click("save", "Enter the time until the key expires")
+    await keys.page.fill("ttl", "3h")
+    await keys.click("save", "Created at revision")
+    assert (stored(node, "orphan")["value"], hours_left(node, "orphan")) == ("mine", 3)

@@ -14,6 +14,7 @@ from tests.dashboard.support.fake_nodes import FakeNodes
 from tests.dashboard.support.held_responses import Requests
 from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.support.proxy import Proxy
+from tests.dashboard.support.services_page import skip_time
 
 pytestmark = pytest.mark.takes_turns
 
@@ -276,12 +277,14 @@ async def test_an_expired_key_is_not_created_again_as_a_permanent_one(browser: B
     await keys.begin_edit("bob")
     nodes.delete("session")
     await keys.click("save", "Not saved")
-    await keys.click("overwrite", "This key is gone, so it has no expiry to keep.")
-    assert nodes.record("session") is None
-    await keys.choose_expiry("after", "10s")
+    # The watch has not told why the key is gone.
+    assert await keys.page.text("conflict-title") == "This key has expired, or was deleted"
+    await keys.page.click("keep-editing")
+    await skip_time(keys.page, 31, clock="Date")
     await keys.click("save", "Not saved")
+    assert await keys.page.text("conflict-title") == "This key has expired"
     await keys.click("overwrite", "Created")
-    assert nodes.record("session").ttl_ms == 10_000
+    assert 0 < nodes.record("session").ttl_ms <= 30_000
 
 
 @pytest.mark.always
