@@ -20,8 +20,10 @@ from minicloud.node.errors import (
     ProposalUnresolved,
     ReadTimeout,
     Suspended,
+    TokenGone,
 )
 from minicloud.node.settings import TICK_S
+from minicloud.node.writes.revocations import ByToken
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
 from minicloud.raft.role import Role
@@ -56,6 +58,7 @@ class ConfigurationChanges:
         while True:
             check_leads(self._driver)
             try:
+                self._check_token(author)
                 wanted = change(self._raft.log.configuration)
                 if wanted is None:
                     await self._until_committed(deadline_s)
@@ -81,6 +84,14 @@ class ConfigurationChanges:
             return False
         self._driver.wake()
         return True
+
+    def _check_token(self, author: Attribution) -> None:
+        """Keep a change from entering the log behind the end of its token; see ``revocations``."""
+        if type(author) is ByToken:
+            if self._driver.store.tokens.is_gone(author.token):
+                raise TokenGone(author.token.name)
+            if self._driver.revocations.is_in_doubt(author.token):
+                raise ChangePending
 
     def _signed(self, configuration: Configuration, by: str | None) -> Configuration:
         if self._raft.configuration.format < AUDIT_FORMAT:
