@@ -99,17 +99,22 @@ class ConfigurationChanges:
         return evolve(configuration, by=by or "", time_ms=max(0, int(self._driver.wall_s() * 1000)))
 
     def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:
-        # Raises ChangeInProgress. A change normally waits at most CHANGE_TIMEOUT_S. In two cases it
-        # may wait until ``deadline_s``: during a leadership transfer, and while a new leader has
-        # not committed its first entry.
+        """Raises ChangeInProgress.
+
+        A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until
+        ``deadline_s``: during a leadership transfer, and while a new leader has not committed its
+        first entry.
+        """
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None
         if self._reactor.seconds() >= (deadline_s if is_new_leader or is_transferring else wait_until_s):
             raise ChangeInProgress
 
     async def _until_committed(self, deadline_s: float) -> None:
-        # Wait until the current configuration is committed. An earlier request made the same
-        # change.
+        """Wait until the current configuration is committed.
+
+        An earlier request made the same change.
+        """
         index = self._raft.log.configuration_index
         term = self._raft.log.term_at(index)
         if term is None or index <= self._raft.last_applied:
