@@ -4,6 +4,7 @@ from attrs import define, field
 from twisted.internet.defer import gatherResults
 from twisted.internet.task import Clock
 
+from minicloud.audit.log import AuditLog
 from minicloud.consul import ConsulApi
 from minicloud.http.limits import ServerLimits
 from minicloud.kv.commands import DeletePrefix, Expire, Leave, PutMany, RevokeLease
@@ -13,6 +14,7 @@ from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.web.route_config import WebSettings
 from tests.sim.stage import ELECTION_S, Traffic, elect, isolate, leader_of, others, settle, world_of
 from tests.support.documented import check_documented
+from tests.support.memory_files import MemoryFiles
 from tests.support.memory_http import HEAD_END, Connection, MemoryNetwork, parse_response
 from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
@@ -59,6 +61,11 @@ class HttpWorld:
     def __init__(self, nodes, http_addrs, clocks, static_folder=None, metrics_page=None, **settings):
         if "max_connections" in settings:
             settings["limits"] = ServerLimits(settings.pop("max_connections"))
+        self._audit_logs = {}
+        if settings.pop("has_audit_logs", False):
+            for node_id, clock in clocks.items():
+                files = MemoryFiles()
+                self._audit_logs[node_id] = AuditLog(files, None, 0, clock.seconds, lambda: WALL_CLOCK), files
         self.nodes = nodes
         self.clock = next(iter(clocks.values()))
         self.network = MemoryNetwork(self.clock)
@@ -78,11 +85,18 @@ class HttpWorld:
                 request_id_prefix=node_id,
                 wall_clock=lambda: WALL_CLOCK,
                 dialect=ConsulApi,
+                audit=self._audit_logs[node_id][0] if self._audit_logs else None,
                 **options,
             )
 
     def node(self, role="leader"):
         return self.nodes[self.id_of(role)]
+
+    def audit_files(self, role="leader"):
+        """Return the folder in which a node's server has recorded its reads and refusals so far."""
+        log, files = self._audit_logs[self.id_of(role)]
+        log.write_queued()
+        return files
 
     def revision(self, role="leader"):
         return self.node(role).store.revision

@@ -1,0 +1,277 @@
+"""What ``access.jsonl`` says of reads and refusals, and what no line of the audit log says."""
+
+import json
+import re
+from base64 import b64encode
+from hashlib import sha256
+
+import pytest
+
+from minicloud.web import accesses
+from minicloud.web.routing import RouteTable
+from tests.sim.stage import elect, world_of
+from tests.support.audit_files import lines_in
+from tests.support.download import Download
+from tests.support.world import RealWorld, new_cluster
+from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token, rotate
+
+KEY = "shop/password"
+VALUE = b"7391846205"  # A number, so that ``add`` shows it, too.
+EARLIER = b"earlier-Zq81xw"
+SOUGHT = "sought-Hy73pm"
+STRANGER = {"Authorization": "Bearer wrong-Kd55vb"}
+NDJSON = {"Accept": "application/x-ndjson"}
+
+
+def new_world(cluster=None, **settings):
+    world = RealWorld(
+        cluster or new_cluster(), has_audit_logs=True, **{"auth_token": TOKEN, "auth_reads": True, **settings}
+    )
+    for value in (EARLIER, VALUE):
+        world.put(KEY, value, headers=BEARER)
+    return world
+
+
+@pytest.fixture
+def world():
+    return new_world()
+
+
+@pytest.fixture
+def bob(world):
+    return new_token(world, "bob", prefixes=["shop/"])
+
+
+def lines(world, node="follower"):
+    """Return the lines of a node, without their time and address."""
+    found = lines_in(world.audit_files(node), "access")
+    assert all(line.pop("time") and line.pop("address") for line in found)
+    return found
+
+
+def read(by, **keys):
+    return {"by": by, "action": "read", **keys}
+
+
+def refused(by, route, **keys):
+    return {"by": by, "action": "refused", "route": route, **keys}
+
+
+def body_of(document):
+    return json.dumps(document).encode()
+
+
+def consul_txn(verb, key):
+    return body_of([{"KV": {"Verb": verb, "Key": key}}])
+
+
+OF_KEY = [{"key": KEY}]
+OF_FOLDER = [{"prefix": "shop/"}]
+
+READS = [
+    ("GET", f"/kv/{KEY}", None, OF_KEY),
+    ("GET", f"/kv/{KEY}?format=json&stale", None, OF_KEY),
+    ("GET", f"/kv/{KEY}?wait=1s&after=1", None, OF_KEY),
+    ("GET", f"/kv/{KEY}?at=0s", None, OF_KEY),
+    ("POST", f"/kv/{KEY}?add=0", None, OF_KEY),
+    ("GET", "/kv?prefix=shop/", None, OF_FOLDER),
+    ("GET", "/kv?prefix=shop/&keys_only&values_up_to=20", None, OF_FOLDER),
+    ("GET", f"/kv?prefix=shop/&keys_only&in_values&contains={SOUGHT}", None, OF_FOLDER),
+    ("GET", f"/history/{KEY}", None, OF_KEY),
+    ("GET", "/history?prefix=shop/", None, OF_FOLDER),
+    ("GET", f"/watch?key={KEY}", None, OF_KEY),
+    ("GET", "/watch?prefix=shop/&initial", None, OF_FOLDER),
+    ("GET", "/raft/backup", None, [{"prefix": ""}]),
+    ("POST", "/txn", body_of({"then": [{"get": {"key": KEY}}, {"put": {"key": "other", "value": "1"}}]}), OF_KEY),
+    ("POST", "/txn", body_of({"then": [{"add": {"key": KEY, "by": 0}}]}), OF_KEY),
+    ("POST", "/txn", body_of({"if": [{"key": KEY, "value": SOUGHT}]}), OF_KEY),
+    ("POST", f"/undo?key={KEY}&dry_run", None, OF_KEY),
+    ("POST", "/apply?prefix=shop/&dry_run", body_of({"values": {"password": "new"}}), OF_KEY),
+    ("POST", f"/copy?source={KEY}&target=mine", None, OF_KEY),
+    ("POST", "/copy?source=shop/&target=mine/&move", None, OF_FOLDER),
+    ("POST", "/copy?source=shop/&target=mine/&dry_run", None, [*OF_FOLDER, {"key": "mine/password"}]),
+    ("GET", f"/v1/kv/{KEY}?raw", None, OF_KEY),
+    ("GET", "/v1/kv/shop/?recurse", None, OF_FOLDER),
+    ("PUT", "/v1/txn", consul_txn("get", KEY), OF_KEY),
+    ("PUT", "/v1/txn", consul_txn("get-tree", "shop/"), OF_FOLDER),
+]
+
+WITHOUT_VALUES = [
+    ("HEAD", f"/kv/{KEY}", None),
+    ("GET", "/kv/missing", None),
+    ("GET", "/kv?keys_only", None),
+    ("GET", "/kv?count", None),
+    ("GET", "/history?keys_only&previous", None),
+    ("GET", "/v1/kv/?keys", None),
+    ("GET", "/locks", None),
+    ("PUT", "/kv/other", VALUE),
+    ("POST", "/txn", body_of({"if": [{"key": KEY, "exists": True}], "then": [{"delete": {"key": "other"}}]})),
+    ("POST", f"/undo?key={KEY}", None),
+]
+
+
+def send(world, method, target, body, headers=BEARER):
+    if target.startswith(("/watch", "/raft/backup")):
+        return world.begin(method, target, headers, node="follower")
+    is_json = body is not None and body.startswith((b"{", b"["))
+    return world.ask(method, target, headers | (JSON if is_json else {}), body, node="follower")
+
+
+@pytest.mark.medium(but_first=1)
+@pytest.mark.parametrize(("method", "target", "body", "expected"), READS)
+def test_only_the_node_that_the_client_reached_has_a_line_for_a_read(world, method, target, body, expected):
+    assert send(world, method, target, body).code == 200
+    assert lines(world) == [read("(admin)", **keys) for keys in expected]
+    assert lines(world, "leader") == []
+
+
+def test_a_response_without_values_has_no_line(world):
+    for method, target, body in WITHOUT_VALUES:
+        assert send(world, method, target, body).code in (200, 404)
+    assert lines(world) == []
+
+
+def test_an_export_and_the_holders_of_locks_are_reads(world, bob):
+    assert world.ask("POST", "/locks/shop/nightly?ttl=1m", bob, b"web1").code == 200
+    assert KEY in Download(world, "?prefix=shop/", "follower", bob | NDJSON).keys()
+    send(world, "GET", "/locks?prefix=shop/", None, bob)
+    assert lines(world) == [read("bob", prefix="shop/"), read("bob", key="shop/nightly")]
+
+
+def test_open_reads_name_a_token_if_there_is_one():
+    world = new_world(auth_reads=False)
+    for headers in ({}, STRANGER, new_token(world, "bob")):
+        assert send(world, "GET", f"/kv/{KEY}", None, headers).code == 200
+    assert lines(world) == [read(by, key=KEY) for by in ("(anonymous)", "(invalid)", "bob")]
+
+
+def test_a_client_cannot_hide_by_calling_its_request_forwarded():
+    world = new_world(member_proof="proof")
+    send(world, "GET", f"/kv/{KEY}", None, BEARER | {"Minicloud-Forwarded-From": "n1"})
+    assert lines(world) == [read("(admin)", key=KEY)]
+
+
+def test_a_refusal_names_the_keys_that_the_token_may_not_use(world, bob):
+    requests = [
+        ("GET", "/kv/bank/pin", None),
+        ("GET", "/v1/kv/bank/?recurse", None),
+        ("POST", f"/copy?source={KEY}&target=bank/copy", None),
+        ("POST", "/txn", body_of({"then": [{"put": {"key": "bank/limit", "value": "1"}}]})),
+        ("POST", "/forget?prefix=shop/", None),
+        ("GET", "/tokens", None),
+    ]
+    assert {send(world, *request, bob).code for request in requests} == {403}
+    assert lines(world) == [
+        refused("bob", "GET /kv/{key}", key="bank/pin"),
+        refused("bob", "GET /v1/kv/{key}", prefix="bank/"),
+        refused("bob", "POST /copy", key="bank/copy"),
+        refused("bob", "POST /txn", key="bank/limit"),
+        refused("bob", "POST /forget", prefix="shop/"),
+        refused("bob", "GET /tokens"),
+    ]
+
+
+def test_a_refusal_without_a_valid_token_names_only_the_route(world):
+    for headers in ({}, STRANGER):
+        for key in ("a", "b"):
+            assert [send(world, "GET", f"{api}/kv/{key}", None, headers).code for api in ("", "/v1")] == [401, 403]
+    routes = ("GET /kv/{key}", "GET /v1/kv/{key}")
+    assert lines(world) == [refused(by, route) for by in ("(anonymous)", "(invalid)") for route in routes]
+
+
+def test_a_search_text_and_a_mistyped_parameter_stay_out(world, bob):
+    for headers, text in ((BEARER, SOUGHT), (bob, f"shop/{SOUGHT}"), (bob, SOUGHT)):
+        send(world, "GET", "/kv?prefix_in_header", None, headers | {"Minicloud-Prefix": text})
+    send(world, "GET", "/v1/kv/k&token=secret", None, bob)
+    assert lines(world) == [
+        read("(admin)", prefix=""),
+        read("bob", prefix="shop/"),
+        refused("bob", "GET /kv"),
+        refused("bob", "GET /v1/kv/{key}", key="k…"),
+    ]
+
+
+def test_a_line_is_written_once_an_hour_also_for_a_watch_that_stays_open(world, bob, monkeypatch):
+    monkeypatch.setattr(accesses, "HOUR_S", 3.0)
+    world.connect("follower").request("GET", "/watch?prefix=shop/", bob)
+    world.wait_for(lambda: lines(world), "the watch has begun")
+    for _ in range(3):
+        send(world, "GET", f"/kv/{KEY}", None, bob)
+    of_one_hour = [read("bob", prefix="shop/"), read("bob", key=KEY)]
+    assert lines(world) == of_one_hour
+    world.wait_for(lambda: len(lines(world)) > 2, "the next hour has begun")
+    send(world, "GET", f"/kv/{KEY}", None, bob)
+    assert lines(world) == 2 * of_one_hour
+
+
+def test_one_line_stands_for_all_further_keys_and_hides_nobody_else(world, bob, monkeypatch):
+    monkeypatch.setattr(accesses, "MAX_LINES", 3)
+    monkeypatch.setattr(accesses, "MAX_REMEMBERED", 3)
+    for number in range(6):
+        send(world, "GET", f"/kv?prefix=shop/{number}", None, bob)
+    send(world, "GET", "/kv/bank", None, bob)
+    send(world, "GET", f"/kv/{KEY}", None)
+    assert lines(world) == [
+        *(read("bob", prefix=f"shop/{number}") for number in range(3)),
+        read("bob", prefix="", many=True),
+        refused("bob", "GET /kv/{key}", key="bank"),
+        read("(admin)", key=KEY),
+    ]
+
+
+def test_a_line_that_was_lost_is_tried_again(world, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("minicloud.audit.log.MAX_QUEUED_BYTES", 0)
+        send(world, "GET", f"/kv/{KEY}", None)
+    send(world, "GET", f"/kv/{KEY}", None)
+    assert [line["action"] for line in lines_in(world.audit_files("follower"), "access")] == ["read", "gap"]
+
+
+def all_routes(world):
+    site = world.servers[world.id_of("leader")].application
+    tables = (RouteTable(site.app), site.dialect.routes)
+    return {
+        (method.decode(), route.template) for table in tables for route in table.routes for method in route.endpoints
+    }
+
+
+@pytest.mark.medium
+def test_after_every_route_was_used_no_line_has_a_value_a_secret_or_a_search_text():
+    cluster = world_of(all_operations=True)
+    elect(cluster)
+    world = new_world(cluster)
+    bob = new_token(world, "bob", prefixes=["bank/"])
+    value = VALUE.decode()
+    backup = Download(world, headers=BEARER, path="/raft/backup").body()
+    writes = [
+        ("PUT", "/kv/a?ttl=1h", VALUE),
+        ("PUT", "/v1/kv/b", VALUE),
+        ("POST", "/locks/c?ttl=1h", VALUE),
+        ("POST", "/txn", body_of({"then": [{"put": {"key": "d", "value": value}}]})),
+        ("PUT", "/v1/txn", body_of([{"KV": {"Verb": "set", "Key": "e", "Value": b64encode(VALUE).decode()}}])),
+        ("POST", "/apply?prefix=f/", body_of({"values": {"g": value}})),
+    ]
+    reads = [each[:3] for each in READS if "move" not in each[1]]
+    for request in (*writes, *reads):
+        assert [send(world, *request, headers).code for headers in (BEARER, bob)] == [200, 403], request
+        send(world, *request, STRANGER)
+    lines_type = BEARER | {"Content-Type": "application/x-ndjson"}
+    assert world.ask("POST", "/kv", lines_type, body_of({"key": "h", "value": value})).code == 200
+
+    used = {(method, route.partition("?")[0]) for method, route, _, _ in world.counts.requests}
+    for method, template in sorted(all_routes(world) - used - {("GET", "/locks")}):
+        target = re.sub(r"{.*}", "other", template) + ("?wait=1s" if template == "/top" else "")
+        response = world.begin(method, target, BEARER, node="follower")
+        assert VALUE not in response.body and b64encode(VALUE) not in response.body, f"{template} belongs in READS"
+    assert VALUE in send(world, "GET", "/locks", None).body
+    rotated = rotate(world, "bob", 0)
+    assert world.ask("POST", "/raft/restore?replace", lines_type, backup).code == 200
+
+    world.wait_for(lambda: "restore" in str(lines_in(cluster.up[0].disk.audit_files)), "the changes are written")
+    folders = [*map(world.audit_files, world.nodes), *(process.disk.audit_files for process in cluster.up)]
+    text = b"".join(files.content(name) for files in folders for name in files.list("") if name.endswith(".jsonl"))
+    assert all(word in text for word in (b'"put"', b'"token_rotate"', b'"read"', b'"refused"'))
+    secrets = [headers["Authorization"].split()[1].encode() for headers in (bob, rotated, STRANGER)]
+    for hidden in (VALUE, EARLIER, SOUGHT.encode(), TOKEN.encode(), *secrets):
+        digest = sha256(hidden).digest()
+        assert not any(form in text for form in (hidden, b64encode(hidden), b64encode(digest), digest.hex().encode()))
