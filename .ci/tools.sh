@@ -114,9 +114,9 @@ need_pip() {
 }
 
 # The programs that tests in many folders run: shells for completion, HTTP clients, age for encrypted backups,
-# BusyBox for the backup script, and the tools that check the example configs.
+# BusyBox for the backup script, jq and rsync for the audit log, and the tools that check the example configs.
 need_programs() {
-  need_debian age busybox git curl wget openssl zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
+  need_debian age busybox git curl wget openssl zsh fish logrotate lsof jq rsync ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
   need_unpacked promtool=prometheus prometheus-node-exporter nginx
 }
 

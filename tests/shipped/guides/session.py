@@ -50,6 +50,7 @@ ELSEWHERE = {
     "kubernetes-update": "tests/shipped/test_kubernetes.py",
     "production": "tests/shipped/guides/test_production.py",
     "passwords": "tests/shipped/guides/test_passwords.py",
+    "audit": "tests/shipped/guides/test_audit.py",
     "different-data": "tests/cluster/test_verification.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "nginx-reload": "tests/shipped/guides/test_nginx_reloads.py",
