@@ -26,6 +26,19 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 15m, exp_samples: []}
 
+  - name: the clock of one node is set back by an hour, and that of Prometheus is wrong all the time
+    interval: 1m
+    input_series:
+      - {series: 'minicloud_time_seconds{job="minicloud", instance="node1:9001"}', values: '1800000000+60x15'}
+      - {series: 'minicloud_time_seconds{job="minicloud", instance="node2:9001"}', values: '1800000100+60x15'}
+      - {series: 'minicloud_time_seconds{job="minicloud", instance="node3:9001"}', values: '1800000000+60x5 1799996760+60x9'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="MinicloudWrongClock"}', eval_time: 5m30s, exp_samples: []}
+      - expr: ALERTS{alertname="MinicloudWrongClock"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudWrongClock", alertstate="firing", job="minicloud", severity="warning", instance="node3:9001"}', value: 1}
+
   - name: auth_reads is turned on, but late on one node
     interval: 1m
     input_series:

@@ -289,11 +289,12 @@ def test_the_accept_header_selects_the_format(accept: str, openmetrics: bool) ->
 )
 def test_a_trouble_in_the_status_is_a_metric(fields: dict, troubles: dict[str, int]) -> None:
     metrics = Metrics()
-    status = replace(MeasuredLeader().status().document(), unlinked_ids=["node3"], **fields)
+    status = replace(MeasuredLeader().status().document(), unlinked_ids=["node3"], unix_time=1.8e9, **fields)
     metrics.register(TroubleGauges(MeasuredLeader(), lambda: status))
     found = samples(metrics)
     assert {name: value for name, value in found.items() if name.startswith("minicloud_trouble")} == {
         f"minicloud_trouble{{code={code}}}": level for code, level in troubles.items()
     }
     assert (found["raft_peer_linked{peer=node2}"], found["raft_peer_linked{peer=node3}"]) == (1, 0)
+    assert found["minicloud_time_seconds"] == 1.8e9
     assert found.get("disk_free_bytes") == fields.get("disk_free_bytes")
