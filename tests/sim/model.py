@@ -432,9 +432,10 @@ class Model:
                 )
             case RevokeToken(name) if name in tokens:
                 del tokens[name]
-            case RecordUses(time_ms, uses):
+            case RecordUses(time_ms, uses, replaces):
                 for name, token in tokens.items():
-                    used_ms = max([token.used_ms, *(at_ms for each, at_ms in uses if each == token.create_revision)])
+                    given = [at_ms for each, at_ms in uses if each == token.create_revision]
+                    used_ms = given[0] if given and replaces else max([token.used_ms, *given])
                     tokens[name] = replace(token, used_ms=used_ms, known_since_ms=token.known_since_ms or time_ms)
             case _:
                 return False

@@ -144,9 +144,10 @@ async def rotate_token(site: Site, request: KvRequest[TokenOptions]) -> Response
     while True:
         token = await _current(site, request)
         ttl_ms = token.lifetime_ms if asked_ttl_ms is None else asked_ttl_ms
-        secret, digest = issue_secret(site, ttl_ms)
+        now_s = await site.clocks.start_of_deadline_s() if grace_ms or ttl_ms else site.node.wall_s()
+        secret, digest = issue_secret(site, now_s, ttl_ms)
         granted_ms = _granted_grace_ms(site, token, min(grace_ms, ttl_ms or grace_ms))
-        deadline_ms = ceil(site.node.wall_s() * 1000) + granted_ms
+        deadline_ms = ceil(now_s * 1000) + granted_ms
         if await _change(site, request, token, RotateToken(token.name, digest, ttl_ms, granted_ms, deadline_ms)):
             break
     return with_secret(site, site.node.store.tokens.get(token.name) or token, secret)

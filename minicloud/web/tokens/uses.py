@@ -6,6 +6,9 @@ A request only adds its token to a set. Each node keeps the times in its memory,
 - with all members before it lists the tokens, so that the list is up to date;
 - with the leader if the store lacks a token's first use, or is SAVE_MS behind its last use. The
   leader then logs that use, so that it survives restarts.
+
+A time can lie in the future, if most clocks were ahead when it was noted. Such a time gives way to
+the next use, in memory and in the store.
 """
 
 from __future__ import annotations
@@ -26,9 +29,12 @@ from minicloud.kv.tokens import Token
 from minicloud.node.errors import NodeError
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
+from minicloud.web.member_clocks import MemberClocks
 from minicloud.web.middleware.access import MEMBER_PROOF, AccessControl
 from minicloud.web.request import KvRequest
 from minicloud.web.route_config import WebSettings
+from minicloud.web.tokens.use_clock import UseClock
+from minicloud.wire.handshake import AUDIT_FORMAT
 
 USES_PATH = "/raft/token-uses"
 
@@ -58,7 +64,14 @@ class UsesDocument(msgspec.Struct):
 
 class TokenUses:
     def __init__(
-        self, node: Node, settings: WebSettings, server: Server, access: AccessControl, sender: Sender, reactor: Any
+        self,
+        node: Node,
+        settings: WebSettings,
+        server: Server,
+        access: AccessControl,
+        sender: Sender,
+        clocks: MemberClocks,
+        reactor: Any,
     ) -> None:
         self._node = node
         self._settings = settings
@@ -66,11 +79,14 @@ class TokenUses:
         self._access = access
         self._sender = sender
         self._now = reactor.seconds
+        self._clock = UseClock(clocks, self._now, node.wall_s)
         # Both collections identify a token by its ``create_revision``.
         self.recent: set[int] = set()
         self._used_ms: dict[int, int] = {}
         self._next_save_s = 0.0
-        self._ticks = RepeatingTask(self._tick, TICK_S, "noting the uses of tokens", reactor)
+        self._ticks = RepeatingTask(
+            lambda: Deferred.fromCoroutine(self._tick()), TICK_S, "noting the uses of tokens", reactor
+        )
         self._tasks = NamedTasks()
 
     def start(self) -> None:
@@ -83,27 +99,35 @@ class TokenUses:
 
     def last_ms(self, token: Token) -> int:
         """Return the Unix time of the last use that this node knows of, or 0."""
-        return max(token.used_ms, self._used_ms.get(token.create_revision, 0))
+        used_ms = self._used_ms.get(token.create_revision, 0)
+        return used_ms if used_ms > token.used_ms else self._later(token.used_ms, used_ms)
 
-    def _document(self) -> UsesDocument:
-        self._note_recent()
+    def _later(self, one_ms: int, other_ms: int) -> int:
+        """Return the later of two uses. 0 stands for none."""
+        earlier_ms, later_ms = sorted((one_ms, other_ms))
+        gives_way = earlier_ms and self._clock.is_future(later_ms) and not self._clock.is_future(earlier_ms)
+        return earlier_ms if gives_way else later_ms
+
+    async def _document(self) -> UsesDocument:
+        await self._clock.compare()
+        await self._note_recent()
         return UsesDocument(self._node.node_id, dict(self._used_ms), bool(self._settings.auth_reads))
 
-    def answer(self, other: UsesDocument) -> UsesDocument:
+    async def answer(self, other: UsesDocument) -> UsesDocument:
         """Take part in an exchange that another member has begun."""
-        self._merge(other)
-        own = self._document()
+        own = await self._document()
+        self._merge(other.uses)
         self._save_if_due()
         return own
 
-    def _merge(self, document: UsesDocument) -> None:
-        for token_id, used_ms in document.uses.items():
-            self._used_ms[token_id] = max(used_ms, self._used_ms.get(token_id, 0))
+    def _merge(self, uses: dict[int, int]) -> None:
+        for token_id, used_ms in uses.items():
+            self._used_ms[token_id] = self._later(used_ms, self._used_ms.get(token_id, 0))
 
     async def gather(self) -> list[str]:
         """Learn what all members know. Return each reason why uses may still be missing."""
         others = [each for each in self._node.committed_configuration.members if each.node_id != self._node.node_id]
-        own = self._document()
+        own = await self._document()
         answers = await gatherResults([Deferred.fromCoroutine(self._exchange(each, own)) for each in others])
         self._save_if_due()  # A restart should not forget a first use that a list has shown.
         gaps = [f"{member.node_id} is down" for member, answer in zip(others, answers, strict=True) if answer is None]
@@ -131,25 +155,39 @@ class TokenUses:
             return None
         if answer.node_id != member.node_id:
             return None
-        self._merge(answer)
+        self._merge(answer.uses)
         return answer
 
-    def _note_recent(self) -> None:
+    async def _note_recent(self) -> None:
         """Give the present time to the recent uses. An open request, such as a watch, is one."""
-        store = self._node.store
-        existing = {token.create_revision for token in store.tokens}
-        if existing:
+        if len(self._node.store.tokens):
             for connection in self._server.connections:
                 request = connection.lasting_request
                 if isinstance(request, KvRequest) and request.token is not None:
                     self.recent.add(request.token.create_revision)
-        noted = self._used_ms | dict.fromkeys(self.recent, int(self._node.wall_s() * 1000))
-        self.recent.clear()
-        # Another member may know a token that this node's store does not have yet.
-        self._used_ms = {each: at_ms for each, at_ms in noted.items() if each in existing or each > store.revision}
+        if self.recent:
+            await self._clock.compare()
+            self._merge(dict.fromkeys(self.recent, self._clock.now_ms()))
+            self.recent.clear()
+        self._forget_outdated()
 
-    def _tick(self) -> None:
-        self._note_recent()
+    def _forget_outdated(self) -> None:
+        """Forget the uses of removed tokens, and each use before a saved one.
+
+        If the saved use turns out to lie in the future, it must not give way to an earlier one.
+        """
+        store = self._node.store
+        saved_ms = {token.create_revision: token.used_ms for token in store.tokens}
+
+        def counts(token_id: int, used_ms: int) -> bool:
+            if token_id not in saved_ms:
+                return token_id > store.revision  # Another member may know a token before this store has it.
+            return used_ms >= saved_ms[token_id] or self._clock.seems_future(saved_ms[token_id])
+
+        self._used_ms = {token_id: used_ms for token_id, used_ms in self._used_ms.items() if counts(token_id, used_ms)}
+
+    async def _tick(self) -> None:
+        await self._note_recent()
         self._save_if_due()
 
     def _save_if_due(self) -> None:
@@ -165,17 +203,20 @@ class TokenUses:
 
     def _is_unsaved(self, token: Token) -> bool:
         used_ms = self.last_ms(token)
+        if used_ms < token.used_ms:
+            return self._node.cluster_format >= AUDIT_FORMAT
         return used_ms >= token.used_ms + SAVE_MS if token.used_ms else bool(used_ms)
 
     async def _report(self, leader: Member) -> None:
         self._next_save_s = self._now() + SAVE_PAUSE_S
-        await self._exchange(leader, self._document())
+        await self._exchange(leader, await self._document())
 
     async def _save(self, tokens: list[Token]) -> None:
         uses = tuple((token.create_revision, self.last_ms(token)) for token in tokens)
+        replaces = any(self.last_ms(token) < token.used_ms for token in tokens)
         # Open reads go uncounted, so the uses are known only from when reads need a token.
-        known_since_ms = max(1, int(self._node.wall_s() * 1000)) if self._settings.auth_reads else 0
+        known_since_ms = self._clock.now_ms() if self._settings.auth_reads else 0
         try:
-            await self._node.propose(RecordUses(known_since_ms, uses), DEFAULT_TIMEOUT_S)
+            await self._node.propose(RecordUses(known_since_ms, uses, replaces), DEFAULT_TIMEOUT_S)
         except NodeError:
             self._next_save_s = self._now() + SAVE_PAUSE_S

@@ -9,8 +9,8 @@ from minicloud.http.problems import Problem
 from minicloud.kv.commands import ALWAYS, Delete, Put
 from minicloud.node.instruments import Operations
 from minicloud.web.limits import MAX_CONDITION_TAGS
+from minicloud.web.member_clocks import MAX_DATE_LAG_S
 from minicloud.web.middleware.headers import mismatched, not_modified
-from minicloud.web.other_clocks import MAX_DATE_LAG_S
 
 
 def test_put_stores_any_bytes_and_returns_the_revision(world):

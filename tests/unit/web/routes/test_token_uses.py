@@ -4,6 +4,7 @@ from datetime import datetime
 
 import pytest
 
+from minicloud.web.member_clocks import MAX_DATE_LAG_S
 from minicloud.web.tokens.uses import SAVE_MS, SAVE_PAUSE_S, TICK_S
 from tests.support.world import RealWorld
 from tests.unit.web.credentials import TOKEN, listed, new_token, record_uses
@@ -39,7 +40,7 @@ def test_an_open_watch_is_a_use(world):
     assert last_use_s(world, "app") == pytest.approx(world.node("follower").wall_s(), abs=1)
 
 
-def test_only_the_first_use_and_one_in_half_a_day_are_logged(world, node, monkeypatch):
+def test_only_the_first_use_and_one_in_half_a_day_are_logged(world, node):
     def saved_after_a_read():
         world.ask("GET", "/kv/a", app, node=node)
         for _ in range(SAVED_TICKS):
@@ -52,7 +53,9 @@ def test_only_the_first_use_and_one_in_half_a_day_are_logged(world, node, monkey
     first_ms = saved_after_a_read()
     revision = world.revision()
     assert (first_ms > 0, saved_after_a_read(), world.revision()) == (True, first_ms, revision)
-    monkeypatch.setattr(world.node(node), "wall_s", lambda: (first_ms + SAVE_MS) / 1000 + 1)
+    for machine in world.cluster.machines.values():
+        machine.wall_offset_s += SAVE_MS / 1000
+    world.pass_time(MAX_DATE_LAG_S)
     assert saved_after_a_read() > first_ms + SAVE_MS
 
 

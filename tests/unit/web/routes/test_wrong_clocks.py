@@ -1,136 +1,209 @@
-"""Ages and times select the right changes although a node's clock is wrong, or else are refused."""
+"""Deadlines, last uses and backups while clocks are wrong, or members are silent."""
+
+from datetime import datetime
 
 import pytest
+from twisted.internet.defer import Deferred
 
-from minicloud.common.timestamps import time_text
-from minicloud.kv.history import clock_faults
-from tests.support.world import RealWorld, new_cluster
+from minicloud.web.member_clocks import BRIEF_TIMEOUT_S, MAX_DATE_LAG_S
+from minicloud.web.tokens.uses import SAVE_PAUSE_S, TICK_S
+from tests.sim.formats import world_in_upgrade
+from tests.sim.stage import elect
+from tests.support.world import ROLES, RealWorld, new_cluster
+from tests.unit.web.backups import NDJSON, download, restore
+from tests.unit.web.credentials import BEARER, TOKEN, listed, new_token, record_uses, rotate
 
-MINUTE_S = 60
-DAY_S = 86_400
+pytestmark = pytest.mark.thorough(but_first=1)
 
-WITH_AN_AGE = [
-    ("GET", "/kv/shop/host?at=10m"),
-    ("GET", "/kv?prefix=shop/&at=10m"),
-    ("GET", "/history/shop/host?since=10m"),
-    ("GET", "/history?prefix=shop/&since=10m"),
-    ("POST", "/undo?prefix=shop/&at=10m&dry_run"),
-    ("POST", "/undo?prefix=shop/&at=10m&partial&forward"),
-    ("POST", "/undo?key=shop/host&at=10m&dry_run"),
-    ("POST", "/undo?by=(anonymous)&since=10m&dry_run"),
-]
+HOUR_S = 3600
+YEAR_S = 365 * 24 * HOUR_S
+
+ROUND_TRIPS_S = 0.1
+"""Time for a request that waits for no silent member."""
 
 
-class Clocks:
-    """Sets the wall clocks of the nodes, relative to the true time."""
-
-    def __init__(self, monkeypatch):
-        self.offsets_s = {}
-        cluster = new_cluster()
-        for process in cluster.up:
-
-            def wall_s(true_s=process.wall_s, node_id=process.node_id):
-                return true_s() + self.offsets_s.get(node_id, 0)
-
-            monkeypatch.setattr(process.node, "wall_s", wall_s)
-            monkeypatch.setattr(process.node._driver.timestamper, "_wall_s", wall_s)
-        self.world = RealWorld(cluster)
-
-    def set(self, role, offset_s):
-        self.offsets_s[self.world.id_of(role)] = offset_s
-
-    def put(self, offset_s, value, key="shop/host"):
-        self.set("leader", offset_s)
-        revision = self.world.put(key, value)
-        self.set("leader", 0)
-        return revision
-
-    def ask(self, method, target, node="follower"):
-        self.world.pass_time(1.0)  # The header Date is renewed every second.
-        return self.world.ask(method, target, node=node)
-
-    def assert_refused(self):
-        for method, target in WITH_AN_AGE:
-            response = self.ask(method, target)
-            assert (response.code, "give a revision" in response.json["detail"]) == (400, True), target
+def guarded(cluster):
+    world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
+    record_uses(world)
+    return world
 
 
 @pytest.fixture
-def clocks(monkeypatch):
-    clocks = Clocks(monkeypatch)
-    clocks.put(-DAY_S, b"yesterday")
-    return clocks
+def world():
+    return guarded(new_cluster())
 
 
-@pytest.mark.medium(but_first=1)
-@pytest.mark.parametrize("offset_s", [-50 * MINUTE_S, 50 * MINUTE_S])
-def test_a_follower_counts_an_age_on_the_clock_of_the_leader(clocks, offset_s):
-    good = clocks.put(-30 * MINUTE_S, b"good")
-    bad = clocks.put(0, b"bad")
-    clocks.set("follower", offset_s)
-    assert clocks.ask("GET", "/kv/shop/host?at=10m").body == b"good"
-    assert clocks.ask("GET", "/kv?prefix=shop/&at=10m").json["revision"] == good
-    assert [each["revision"] for each in clocks.ask("GET", "/history?since=10m").json["versions"]] == [bad]
-    for undo in ("prefix=shop/&at=10m", "by=(anonymous)&since=10m"):
-        assert clocks.ask("POST", f"/undo?{undo}&dry_run").json["at"] == good
-    time = time_text(int(clocks.world.node().wall_s() - 10 * MINUTE_S) * 1000)
-    assert clocks.ask("GET", f"/kv/shop/host?at={time}").body == b"good"
+def run(world, seconds):
+    for _ in range(round(seconds / ROUND_TRIPS_S)):
+        world.pass_time(ROUND_TRIPS_S)
+        world.network.settle()
 
 
-def test_a_follower_that_cannot_read_the_clock_of_the_leader_refuses_only_an_age(clocks):
-    world = clocks.world
-    del world.network.servers[world.member().http_addr]
-    assert clocks.ask("GET", "/kv/shop/host?at=10m").json["code"] == "leader_unreachable"
-    assert clocks.ask("GET", "/history?since=10m&stale").code == 200
-    time = time_text(int(world.node().wall_s()) * 1000)
-    assert clocks.ask("GET", f"/kv/shop/host?at={time}").body == b"yesterday"
+def move_clocks(world, seconds, *roles):
+    for role in roles or ROLES:
+        world.cluster.machines[world.id_of(role)].wall_offset_s += seconds
+    run(world, MAX_DATE_LAG_S)
 
 
-def test_a_read_that_can_do_without_the_clock_of_the_leader_hardly_waits_for_it(clocks):
-    world = clocks.world
-    world.network.silent.add(world.member().http_addr)
-    wall_s = world.node().wall_s
-    time = time_text(int(wall_s()) * 1000)
-    for target in ("/history?since=10m&stale", "/history?since=10m&min_revision=1", f"/kv/shop/host?at={time}"):
-        began_s = wall_s()
-        assert world.ask("GET", target, node="follower").code == 200
-        assert wall_s() - began_s < 0.5, target
+def silence(world, *roles):
+    """Let the HTTP requests to these members time out. Their Raft links stay."""
+    addresses = [world.member(role).http_addr for role in roles]
+    for server in world.servers.values():
+        clocks = server.application.clocks
+
+        def date_of(member, timeout_s, original=clocks.date_of):
+            if member.http_addr not in addresses:
+                return original(member, timeout_s)
+            return Deferred().addTimeout(timeout_s, world.clock, time_out)
+
+        clocks.date_of = date_of
 
 
-@pytest.mark.medium(but_first=1)
-@pytest.mark.parametrize("witness", ["shop/host", "elsewhere"])
-def test_a_write_under_a_slow_clock_is_not_mistaken_for_an_old_one(clocks, witness):
-    before = clocks.put(-30 * MINUTE_S, b"good", key=witness)
-    clocks.put(-50 * MINUTE_S, b"bad")
-    if witness == "shop/host":
-        clocks.world.node("follower").store.history.before_setbacks.clear()  # As a restart does.
-    clocks.assert_refused()
-    assert clocks.ask("GET", f"/kv/shop/host?at={before}").code == 200
-    assert clocks.ask("GET", "/kv/shop/host?at=2h").body == b"yesterday"
+def time_out(_result, _timeout_s):
+    raise ValueError("no response")
 
 
-def test_a_leader_whose_clock_is_behind_the_history_does_not_go_back_too_far(clocks):
-    clocks.put(-30 * MINUTE_S, b"good")
-    clocks.put(0, b"bad")
-    clocks.set("leader", -50 * MINUTE_S)
-    clocks.assert_refused()
+def took_s(world, work):
+    began_s = world.clock.seconds()
+    work()
+    return world.clock.seconds() - began_s
 
 
-def test_times_that_were_out_of_order_before_the_moment_do_not_matter(clocks):
-    clocks.put(-2 * DAY_S, b"slow")
-    clocks.put(-30 * MINUTE_S, b"good")
-    clocks.put(0, b"bad")
-    assert clocks.ask("GET", "/kv/shop/host?at=10m").body == b"good"
+def works_on(world, token):
+    return [world.ask("GET", "/kv/a", token, node=role).code != 401 for role in ROLES]
 
 
-def test_a_write_with_a_wrong_year_is_not_undone_as_a_new_one_and_does_not_block_ages_for_good(clocks, monkeypatch):
-    monkeypatch.setattr(clock_faults, "SETTLED_MS", 5000)
-    clocks.put(400 * DAY_S, b"old", key="shop/port")
-    for _ in range(3):
-        clocks.world.pass_time(5.0)
-        clocks.put(0, b"tick", key="elsewhere")
-    assert clocks.ask("POST", "/undo?prefix=shop/&at=2s&dry_run").code == 400
-    good = clocks.put(0, b"good")
-    clocks.world.pass_time(3.0)
-    clocks.put(0, b"bad")
-    assert clocks.ask("POST", "/undo?prefix=shop/&at=2s&dry_run").json["at"] == good
+# Deadlines
+
+
+@pytest.mark.parametrize("wrong", ["leader", "follower"])
+@pytest.mark.parametrize("offset_s", [-2 * HOUR_S, -100])
+def test_one_slow_clock_shortens_no_grace_and_no_ttl(world, wrong, offset_s):
+    earlier = new_token(world, "app")
+    move_clocks(world, offset_s, wrong)
+    rotated = rotate(world, "app", "1m", ttl="1m")
+    created = new_token(world, "guest", ttl="1m")
+    move_clocks(world, -offset_s, wrong)
+    move_clocks(world, 50)
+    assert all(all(works_on(world, token)) for token in (earlier, rotated, created))
+    move_clocks(world, 10)
+    assert not any(any(works_on(world, token)) for token in (earlier, rotated, created))
+
+
+def test_a_fast_leader_accepts_the_token_that_it_has_made(world):
+    move_clocks(world, 2 * HOUR_S, "leader")
+    assert all(works_on(world, new_token(world, "guest", ttl="1m")))
+
+
+def test_a_fast_follower_prolongs_no_token(world):
+    move_clocks(world, 2 * HOUR_S, "follower")
+    guest = new_token(world, "guest", ttl="1m")
+    move_clocks(world, 60, "leader", "other")
+    assert not any(works_on(world, guest))
+
+
+def test_a_silent_member_delays_no_token_no_grace_and_no_backup(world):
+    silence(world, "other")
+    assert took_s(world, lambda: new_token(world, "app", ttl="1h")) < ROUND_TRIPS_S
+    assert took_s(world, lambda: rotate(world, "app", "1m")) < ROUND_TRIPS_S
+    assert took_s(world, lambda: download(world, "follower", headers=BEARER)) < ROUND_TRIPS_S
+
+
+def test_a_slow_leader_waits_only_briefly_for_a_silent_member(world):
+    earlier = new_token(world, "app")
+    move_clocks(world, -2 * HOUR_S, "leader")
+    silence(world, "other")
+    assert took_s(world, lambda: rotate(world, "app", "1m")) < BRIEF_TIMEOUT_S + ROUND_TRIPS_S
+    assert all(works_on(world, earlier))
+
+
+def test_two_silent_members_delay_a_backup_and_a_restore_only_briefly(world):
+    new_token(world, "app", ttl="1h")
+    backup = download(world, headers=BEARER)
+    silence(world, "follower", "other")
+    assert took_s(world, lambda: download(world, headers=BEARER)) < BRIEF_TIMEOUT_S + ROUND_TRIPS_S
+    began_s = world.clock.seconds()
+    assert restore(world, backup, headers=BEARER | NDJSON).code == 200
+    assert world.clock.seconds() - began_s < BRIEF_TIMEOUT_S + ROUND_TRIPS_S
+
+
+# Last uses
+
+
+def use(world, token, role):
+    """Use the token, and give the nodes time to save that. Return the node's time of the use."""
+    assert world.ask("GET", "/kv/a", token, node=role).code == 404
+    used_s = world.node(role).wall_s()
+    run(world, 2 * SAVE_PAUSE_S)
+    return used_s
+
+
+def shown_s(world):
+    return [datetime.fromisoformat(listed(world, role)["app"]["last_used"]).timestamp() for role in ROLES]
+
+
+def saved_s(world):
+    return world.node("other").store.tokens.get("app").used_ms / 1000
+
+
+def about(seconds):
+    return pytest.approx(seconds, abs=TICK_S + MAX_DATE_LAG_S + 1)
+
+
+@pytest.mark.parametrize("next_on", ROLES)
+@pytest.mark.parametrize("ahead_s", [YEAR_S, HOUR_S])
+def test_a_last_use_in_the_future_gives_way_to_the_next_use(world, ahead_s, next_on):
+    app = new_token(world, "app")
+    use(world, app, "other")
+    move_clocks(world, ahead_s)
+    use(world, app, "follower")
+    use(world, app, "follower")
+    move_clocks(world, -ahead_s)
+    used_s = use(world, app, next_on)
+    assert shown_s(world) == [about(used_s)] * 3
+    run(world, 2 * SAVE_PAUSE_S)
+    revision = world.revision()
+    run(world, 2 * SAVE_PAUSE_S)
+    assert shown_s(world) == [about(used_s)] * 3
+    assert (saved_s(world) < used_s + TICK_S, world.revision()) == (True, revision)
+
+
+@pytest.mark.parametrize("wrong", ["leader", "follower"])
+@pytest.mark.parametrize("offset_s", [-YEAR_S, YEAR_S])
+def test_one_wrong_clock_falsifies_no_use(world, wrong, offset_s):
+    app = new_token(world, "app")
+    use(world, app, "other")
+    first_s = saved_s(world)
+    move_clocks(world, offset_s, wrong)
+    used_s = use(world, app, wrong) - offset_s
+    assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, first_s)
+
+
+def test_a_slow_clock_that_hears_no_other_moves_no_use_back(world):
+    app = new_token(world, "app")
+    used_s = use(world, app, "leader")
+    move_clocks(world, -YEAR_S, "leader")
+    silence(world, "follower", "other")
+    use(world, app, "leader")
+    assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, about(used_s))
+
+
+def test_slow_clocks_alone_do_not_bring_back_an_earlier_use(world):
+    app = new_token(world, "app")
+    use(world, app, "leader")
+    move_clocks(world, YEAR_S)
+    used_s = use(world, app, "follower")
+    move_clocks(world, -YEAR_S // 2)
+    assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, about(used_s))
+
+
+def test_during_an_upgrade_a_saved_use_gives_way_only_in_the_list(monkeypatch):
+    cluster = world_in_upgrade(monkeypatch, "n3")
+    elect(cluster, "n1")
+    world = guarded(cluster)
+    app = new_token(world, "app")
+    move_clocks(world, YEAR_S)
+    future_s = use(world, app, "leader")
+    move_clocks(world, -YEAR_S)
+    used_s = use(world, app, "leader")
+    assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, about(future_s))
