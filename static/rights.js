@@ -97,7 +97,7 @@ export function isTokenRejected() {
 /** Returns how the history names the token's author, "(rejected)", or null if that is not known. */
 export function tokenName() {
   if (current.isRejected) return "(rejected)";
-  return { admin: "(admin)", application: current.name }[current.role] ?? null;
+  return current.name ?? (current.role === "admin" ? "(admin)" : null);
 }
 
 /** Only a cluster without tokens takes a request without one for the administrator's. */

@@ -49,6 +49,13 @@ async def until_rows(keys: KeysPage, *names: str) -> None:
 
 
 @pytest_twisted.ensureDeferred
+async def test_an_administrator_is_named_and_is_offered_everything(browser: Browser, cluster: Cluster) -> None:
+    keys = await open_with(browser, cluster, name="ann", admin=True)
+    assert await keys.page.text("token-state") == "ann"
+    assert await keys.page.evaluate("document.body.dataset.may") == "all"
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_prefix_token_browses_searches_and_follows_each_of_its_prefixes(
     browser: Browser, cluster: Cluster
 ) -> None:

@@ -6,11 +6,12 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from io import BytesIO
 
 import pytest
 
 from minicloud import __version__
-from minicloud.client import Client, ClientError, LockTaken
+from minicloud.client import Client, ClientError, ErrorResponse, LockTaken
 from tests.releases.served import cluster_of
 from tests.releases.sources import LAST_RELEASE
 from tests.releases.writing import ADMIN_TOKEN
@@ -121,7 +122,7 @@ def test_an_upgrade_node_by_node_and_back_loses_no_write_and_no_version(old, tmp
         assert_no_node_was_rebuilt(cluster)
 
 
-def test_tokens_work_during_an_upgrade_and_can_be_changed_after_it(old, tmp_path):
+def test_tokens_work_during_an_upgrade_and_administrators_after_it(old, tmp_path, tmp_path_factory):
     guarded = {"AUTH_TOKEN": ADMIN_TOKEN, "MINICLOUD_AUTH_READS": "true"}
     with cluster_of(tmp_path, **old, **guarded) as cluster:
 
@@ -133,29 +134,38 @@ def test_tokens_work_during_an_upgrade_and_can_be_changed_after_it(old, tmp_path
             cluster.members[name].start(**guarded).wait_ready()
 
         with client(*NAMES) as kv:
-            secret = kv.create_token("shop", prefixes="shop/").secret
+            kv.create_token("shop", prefixes="shop/", note="a node of the last release ignores this")
             upgrade("node1")
             upgrade("node2")
-            kv.transfer("node1")
-            kv.create_token("viewer", prefixes="shop/", read_only=True)
-            for name in NAMES:
-                with client(name) as one:
-                    assert [(each.name, each.known_since) for each in one.tokens()] == [
-                        ("shop", None),
-                        ("viewer", None),
-                    ]
-                    with pytest.raises(ClientError, match=r"node3 runs an older version|Upgrade node3"):
-                        one.rotate_token("shop", grace=0)
-            kv.revoke_token("viewer")
+            for leader in ("node3", "node1"):
+                kv.transfer(leader)
+                kv.edit_token("shop", add_prefixes=f"{leader}/", note="more keys")
+                secret = kv.rotate_token("shop", grace="1h", note="on schedule").secret
+                for name in NAMES:
+                    with client(name) as one, pytest.raises(ClientError, match="node3 runs an older version"):
+                        one.create_token("ann", admin=True)
 
             upgrade("node3")
-            (shop,) = wait_for(lambda: [each for each in kv.tokens() if each.known_since], "uses are known")
-            assert (shop.created, shop.last_used) == (None, None)
-            kv.edit_token("shop", add_prefixes="jobs/")
-            for each in (secret, kv.rotate_token("shop", grace="1h").secret):
-                with client(*NAMES, token=each) as app:
-                    app.put("jobs/a", "1")
-            assert kv.tokens()[0].last_used is not None
+            with client(*NAMES, token=wait_for(lambda: new_administrator(kv), "the format is raised")) as ann:
+                assert [each.name for each in ann.tokens(can_write="node1/")] == ["ann", "shop"]
+            with client(*NAMES, token=secret) as app:
+                app.put("node3/a", "1")
+            backup = BytesIO(b"".join(kv.backup()))
+
+    with cluster_of(tmp_path_factory.mktemp("old"), **old, **guarded) as cluster, client(*NAMES) as kv:
+        with pytest.raises(ClientError, match="runs an older version"):
+            kv.restore(backup)
+        assert (kv.count(), kv.tokens()) == (0, ())
+        assert kv.restore(backup, keys_only=True).restored == 1
+
+
+def new_administrator(kv):
+    """Return the secret of a new token, or None while the cluster refuses to create it."""
+    try:
+        return kv.create_token("ann", admin=True).secret
+    except ErrorResponse as error:
+        assert error.problem.code == "upgrade_needed"
+        return None
 
 
 def test_mixed_versions_are_shown_and_do_not_hold_up_the_next_restart(old, tmp_path):

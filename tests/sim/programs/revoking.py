@@ -1,6 +1,7 @@
 """A program that keeps using a token while that loses its access, and a password is changed.
 
-The token is revoked, expires, is rotated with or without a grace, or loses its prefix.
+The token is revoked, expires, is rotated with or without a grace, or loses its prefix. Some
+tokens are an administrator's, and then end themselves, so that a token's command is what ends them.
 
 The checks compare each call with the tokens at that place in the log. So they hold whenever the
 token ends, and also if a restore brings it back.
@@ -32,6 +33,8 @@ SPREADS_S = (0.003, 0.01, 0.05)
 
 ENDS = ("revoked", "expired", "rotated", "rotated with a grace", "edited")
 
+ADMIN_SHARE = 0.3
+
 RACING_CALLS = 8
 
 POLL_S = 0.02
@@ -46,15 +49,17 @@ async def outlive_token(program: Program) -> None:
     random = program.random
     end = random.choice(ENDS)
     ttl = LIFE_S if end == "expired" else None
-    creating = program.admin.create_token(name, prefixes=f"{name}/", ttl=ttl)
-    created = await program.call(f"create {name}", creating, is_sent_once=True)
+    is_admin = end != "edited" and random.random() < ADMIN_SHARE
+    rights = {"admin": True} if is_admin else {"prefixes": f"{name}/"}
+    creating = program.admin.create_token(name, ttl=ttl, **rights)
+    created = await program.call(f"create {name}", creating, refusals=("upgrade_needed",), is_sent_once=True)
     if created.has_failed:
         return
     holder = _Holder(program, name, created.result.secret, has_deadline=end in ("expired", "rotated with a grace"))
     for use in random.choices((holder.write_and_read, holder.lock), k=RACING_CALLS):
         delay_s = LIFE_S + random.uniform(-1, 1) * random.choice(SPREADS_S)
         holder.start(use, random.choice(program.host.servers), delay_s)
-    await _end_access(program, name, end)
+    await _end_access(program, program.host.new_client(created.result.secret) if is_admin else program.admin, name, end)
     for _ in range(EXPIRY_POLLS):
         if not holder.is_valid_at(program.log.newest):
             program.fleet.world.reached.add(f"{end.split()[0]} tokens")
@@ -70,19 +75,19 @@ async def outlive_token(program: Program) -> None:
         await program.pause(POLL_S)
 
 
-async def _end_access(program: Program, name: str, end: str) -> None:
+async def _end_access(program: Program, admin, name: str, end: str) -> None:
     """Make the token lose its access after LIFE_S."""
-    admin = program.admin
+    refusals = (NotFound,) if admin is program.admin else (NotFound, Unauthorized)
     grace_s = LIFE_S if end == "rotated with a grace" else 0
     await program.pause(LIFE_S - grace_s)
     if end == "revoked":
-        await program.call(f"revoke {name}", admin.revoke_token(name), refusals=(NotFound,))
+        await program.call(f"revoke {name}", admin.revoke_token(name), refusals=refusals)
     elif end == "edited":
         editing = admin.edit_token(name, remove_prefixes=f"{name}/", add_prefixes="elsewhere/")
         await program.call(f"edit {name}", editing, refusals=(NotFound,))
     elif end != "expired":
         await program.call(
-            f"rotate {name}", admin.rotate_token(name, grace=grace_s), refusals=(NotFound,), is_sent_once=True
+            f"rotate {name}", admin.rotate_token(name, grace=grace_s), refusals=refusals, is_sent_once=True
         )
 
 

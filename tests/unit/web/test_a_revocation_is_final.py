@@ -8,6 +8,7 @@ from base64 import b64encode
 import pytest
 
 from minicloud.kv.commands import (
+    Abandon,
     CreateToken,
     EditToken,
     Expire,
@@ -26,7 +27,7 @@ from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat
 from tests.sim.stage import ELECTION_S, Traffic, isolate, settle
 from tests.support.memory_http import HEAD_END, parse_response
 from tests.support.world import hold_entries
-from tests.unit.web.credentials import BEARER, JSON
+from tests.unit.web.credentials import BEARER, JSON, new_token
 from tests.unit.web.guarded_routes import CASES, DECLARED, GUARDED, GuardedCluster, RightsCase
 
 NEW_VALUE = b"new-password"
@@ -60,8 +61,12 @@ EDITS = {
 class Scene(GuardedCluster):
     """A cluster in which the token ``writer`` is about to be removed."""
 
-    def __init__(self):
+    def __init__(self, *, is_admin=False):
         super().__init__()
+        if is_admin:
+            self.world.apply(RevokeToken("writer"))
+            self.writer = new_token(self.world, "writer", admin=True)
+            settle(self.world.cluster)
         self.leases["app/"] = self.leases["zoo/"]  # a lease of ``writer``
         self.token = self.world.node().store.tokens.get("writer")
         self.traffic = Traffic(self.world.cluster)
@@ -183,6 +188,30 @@ def test_no_route_writes_behind_a_removal_that_the_leader_has_not_applied(scene,
         assert_nothing_shown(connection, case)
     appended = scene.commands_after(last_index, leader)
     assert [each for each in appended if each not in commands and not is_housekeeping(each)] == [LATER_WRITE]
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("removal", ["revoked", "expired", "rotated"])
+@pytest.mark.parametrize("place", [in_the_log, in_the_previous_term])
+def test_no_route_of_an_administrator_changes_anything_behind_her_removal(place, removal):
+    scene = Scene(is_admin=True)
+    commands = scene.prepare_removal(removal)
+    members = scene.world.node().raft.configuration
+    last_index = scene.state
+    leader = place(scene, commands)
+    term = scene.world.node(leader).term
+    # These have no log entry, so they may still come before a removal that is not committed.
+    unlogged = ("POST /raft/transfer", "POST /cluster/dismiss") if place is in_the_log else ()
+    routes = [route for route in GUARDED if not route.startswith("GET") and route not in unlogged]
+    changes = [(route, case) for route in routes for case in CASES[route] if case.right == "admin"]
+    started = scene.start_all(changes, leader)
+    scene.traffic.release()
+    for _route, case, connection in started:
+        assert_refused(scene.response_on(connection), case)
+    scene.run_briefly()
+    appended = scene.commands_after(last_index, leader)
+    assert [each for each in appended if not isinstance(each, RecordUses | Abandon)] == commands
+    assert (scene.world.node(leader).raft.configuration, scene.world.node(leader).term) == (members, term)
 
 
 @pytest.mark.thorough(but_first=1)
