@@ -17,8 +17,8 @@ SIMULATED = [row for row in ROWS if isinstance(row, Simulated)]
 def test_each_promise_of_the_manual_has_a_row():
     page = (TESTS.parent / "docs" / "guarantees.md").read_text(encoding="utf-8")
     section = page.partition("\n## What is promised\n")[2].partition("\n## ")[0]
-    bold = re.findall(r"\*\*(.+?)[.,:]?\*\*", " ".join(section.split()))
-    assert set(bold) == {promise for promise, rows in PROMISES.items() if rows}
+    headings = re.findall(r"^#### (.+)$", section, flags=re.MULTILINE)
+    assert set(headings) == {promise for promise, rows in PROMISES.items() if rows}
 
 
 def test_each_bug_exists_and_has_a_seed_for_the_check_of_its_row():
