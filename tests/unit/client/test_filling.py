@@ -10,16 +10,10 @@ from typing import Any
 import pytest
 
 from minicloud.client import responses
+from minicloud.client.cluster_results import TopRow
 from minicloud.client.errors import InvalidResponse
-from minicloud.client.results import (
-    HistoryPage,
-    HistoryRule,
-    HistoryRules,
-    KeyVersion,
-    LeaseInfo,
-    RestoreResult,
-    TopRow,
-)
+from minicloud.client.history_results import HistoryPage, HistoryRule, HistoryRules, KeyVersion
+from minicloud.client.results import LeaseInfo, RestoreResult
 
 VERSION = {"key": "k", "revision": 3, "time": "2027-01-04T10:00:00Z", "by": None, "note": None, "kind": "put"}
 RULES = {"rules": [{"prefix": "", "versions": 2, "age": "1m"}], "history_bytes": 5, "max_history_bytes": 9}
