@@ -19,7 +19,7 @@ from minicloud.common.timestamps import time_text
 from minicloud.kv.commands import IdempotentRequest, Stamped
 from minicloud.kv.keyspace import Touch
 from minicloud.kv.outcomes import Outcome, PutDone
-from minicloud.kv.records import ExtraRecord
+from minicloud.kv.records import Record, extras_of
 from minicloud.kv.store import Store
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry
@@ -39,10 +39,8 @@ class ChangeLog:
         self._configuration = Configuration()
         self._lines: list[bytes] = []
         self._first_revision = 1  # of the entries since the last flush
-        # The newest time, author and note, and how they appear in the line of a key.
-        self._stamp: tuple[int, str | None, str] | None = None
-        self._time_and_author = b""
-        self._note = b""
+        self._stamp: tuple[int, str | None, str] | None = None  # the time, author and note in the template
+        self._template = b""
 
     def resume(self, store: Store, log: RaftLog) -> None:
         """Begin with the store and the log that a starting node has loaded."""
@@ -90,21 +88,26 @@ class ChangeLog:
 
     def record(self, store: Store, entry: Entry, outcome: Outcome | None) -> None:
         """Call this after each entry. A Put needs the call only if it has ``touched`` the store."""
-        command = entry.data
-        while type(command) is Stamped or type(command) is IdempotentRequest:
-            command = command.command
+        if type(outcome) is not PutDone:
+            self._add_events(store, entry, outcome)
+        if touched := store.touched:
+            if entry.index > self._written_index and type(outcome) not in ENDING_KEYS:
+                self._add_keys(store, touched)
+            touched.clear()
+
+    def _add_events(self, store: Store, entry: Entry, outcome: Outcome | None) -> None:
         if (new := entry.configuration) is not None:
             for event in member_events(self._configuration, new):
                 self._add_event(store, event, new.time_ms, new.by or None)
             self._configuration = new
-        # A retry changes nothing, and gets the outcome of its first attempt, with that revision.
-        elif outcome is not None and type(outcome) is not PutDone and _revision_of(outcome) == store.revision:
+        # Most refusals have no revision. A retry gets the outcome, and so the revision, of its
+        # first attempt. Neither changes anything.
+        elif outcome is not None and getattr(outcome, "revision", None) == store.revision:
+            command = entry.data
+            while type(command) is Stamped or type(command) is IdempotentRequest:
+                command = command.command
             for event in EVENTS[type(command)](store, command, outcome):
                 self._add_event(store, event, *store.history.last_stamp)
-        if touched := store.touched:
-            if type(command) not in ENDING_KEYS and entry.index > self._written_index:
-                self._add_keys(store, touched)
-            touched.clear()
 
     def _add_event(self, store: Store, event: Event, time_ms: int, by: str | None, note: str = "") -> None:
         if store.applied_index <= self._written_index:
@@ -126,23 +129,25 @@ class ChangeLog:
     def _add_keys(self, store: Store, touched: list[Touch]) -> None:
         """Nearly every write gets here, so this fills in a template instead of encoding a dict."""
         if (stamp := store.history.last_stamp) != self._stamp:
-            self._stamp = time_ms, by, note = stamp
-            self._time_and_author = encode({"time": time_text(time_ms), "by": by})[1:-1]
-            self._note = b',"note":' + encode(note) if note else b""
-        revision = store.revision
+            self._stamp = stamp
+            self._template = _template(*stamp)
         for key, old, new in touched:
-            if not is_change(key, old, new):
-                continue
-            action = b"delete" if new is None else b"put"
-            ends = b',"ttl_ms":%d' % new.ttl_ms if new is not None and new.ttl_ms else b""
-            if type(new) is ExtraRecord and new.extras.lease:
-                ends += b',"lease":%d' % new.extras.lease
-            self._lines.append(
-                b'{"revision":%d,%b,"action":"%b","key":%b%b%b}\n'
-                % (revision, self._time_and_author, action, encode(key), ends, self._note)
-            )
+            if type(new) is Record and not new.ttl_ms and (old is None or old.value != new.value):  # the common case
+                self._lines.append(self._template % (new.revision, b"put", encode(key), b""))
+            elif is_change(key, old, new):
+                action = b"delete" if new is None else b"put"
+                self._lines.append(self._template % (store.revision, action, encode(key), _end_of(new)))
 
 
-def _revision_of(outcome: Outcome) -> int | None:
-    """Most refusals have none."""
-    return getattr(outcome, "revision", None)
+def _template(time_ms: int, by: str | None, note: str) -> bytes:
+    """Return the line of a key. It lacks the revision, the action, the key and further fields."""
+    head = encode({"time": time_text(time_ms), "by": by})[1:-1].replace(b"%", b"%%")
+    tail = b',"note":' + encode(note).replace(b"%", b"%%") if note else b""
+    return b'{"revision":%d,' + head + b',"action":"%b","key":%b%b' + tail + b"}\n"
+
+
+def _end_of(record: Record | None) -> bytes:
+    """Return the fields that say when a key ends."""
+    ttl = b',"ttl_ms":%d' % record.ttl_ms if record is not None and record.ttl_ms else b""
+    lease = extras_of(record).lease
+    return ttl + b',"lease":%d' % lease if lease else ttl

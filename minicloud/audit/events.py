@@ -12,7 +12,16 @@ from typing import Any, TypeAlias
 
 from minicloud.common.services import SERVICES_PREFIX
 from minicloud.kv import commands
-from minicloud.kv.outcomes import DeletePrefixDone, HistoryDone, Outcome, RestoreDone, StepsDone, TokenDone
+from minicloud.kv.outcomes import (
+    DeletePrefixDone,
+    ExpireDone,
+    HistoryDone,
+    LeaseDone,
+    Outcome,
+    RestoreDone,
+    StepsDone,
+    TokenDone,
+)
 from minicloud.kv.records import ExtraRecord, Record, extras_of
 from minicloud.kv.store import Store
 from minicloud.raft.configuration import Configuration, Member, Suffrage
@@ -31,9 +40,9 @@ _RIGHTS = ("admin", "backup", "read_only", "prefixes", "read_prefixes", "ttl_ms"
 
 # Keys
 
-# The keys that these commands delete or release end with their ttl or lease, which their last line
-# has named. So they get no further line.
-ENDING_KEYS = frozenset((commands.Expire, commands.RevokeLease))
+# With these outcomes, keys have ended with their ttl or lease, which their last line has named. So
+# they get no further line.
+ENDING_KEYS = frozenset((ExpireDone, LeaseDone))
 
 
 def is_change(key: str, old: Record | None, new: Record | None) -> bool:
