@@ -129,6 +129,12 @@ class AuditLog:
         with self._mutex:
             return self._add(self._accesses, line, now_ms, now_ms)
 
+    def add_lost_accesses(self, since_ms: int) -> None:
+        """Queue a gap for what an earlier process could not write."""
+        now_ms = self._wall_ms()
+        with self._mutex:
+            self._accesses.add(self._gap_in_accesses(since_ms, now_ms), since_ms, now_ms)
+
     def _add(self, queue: _Queue, lines: bytes, first: int, last: int) -> bool:
         is_added = queue.add(lines, first, last)
         if len(queue.added) > HURRY_BYTES and not queue.problem:

@@ -117,25 +117,27 @@ class RotatedFile:
             self._empty(piece)
 
     def _copy_and_empty(self, piece: str) -> None:
-        """Rotate without renaming it, which Windows refuses while a program has it open."""
+        """Rotate without a rename, which Windows refuses while a program has the file open."""
+        files = self._files
         temporary = self._stem + TEMPORARY_SUFFIX
         try:
-            with closing(self._files.open_read(self.name)) as old, closing(self._files.create(temporary)) as new:
+            with closing(files.open_read(self.name)) as old, closing(files.create(temporary)) as new:
                 for offset in range(0, old.size(), MAX_UNSYNCED_BYTES):
                     new.write(old.read(offset, MAX_UNSYNCED_BYTES))
                 new.sync()
-            # If the file cannot be emptied, fail before each retry adds another copy of it.
-            self._files.open_append(self.name).close()
-            self._files.rename(temporary, piece)
-            self._files.sync_dir("")
-        finally:
-            discard(self._files, temporary)
-        self._empty(self.name)
+            files.rename(temporary, piece)
+            files.sync_dir("")
+            self._empty(self.name)
+        except OSError:
+            discard(files, temporary)
+            discard(files, piece)  # Otherwise, each retry would add a copy, and push out older lines.
+            raise
 
     def _empty(self, name: str) -> None:
         with closing(self._files.open_append(name)) as file:
             file.truncate(0)
-            file.sync()
+            with suppress(OSError):  # The lines are gone now, so their copy must stay.
+                file.sync()
 
 
 def _is_object(line: bytes) -> bool:

@@ -20,6 +20,10 @@ INTERVAL_S = 1.0  # The time between two rounds of writing. Each round costs a f
 
 STOP_WAIT_S = 2.0  # How long a stopping node waits for the last lines.
 
+# An empty file in the data folder, while lines cannot be written. Its time says since when. A
+# restart loses those lines, and only this mark tells that ``access.jsonl`` needs a gap.
+BEHIND_MARK = "audit_is_behind"
+
 _log = Logger()
 
 
@@ -41,34 +45,53 @@ class _AuditFiles(RealFiles):
 
 
 class AuditThread:
-    def __init__(self, folder: Path, max_bytes: int | None, reactor: Any) -> None:
+    def __init__(self, folder: Path, max_bytes: int | None, data_dir: Path, reactor: Any) -> None:
         self.log = AuditLog(_AuditFiles(folder), max_bytes, disk_size(folder), reactor.seconds, time.time)
         self._folder = str(folder.absolute())
+        self._mark = data_dir / BEHIND_MARK
+        self._written_s = time.time()  # The lines from before this Unix time are on disk.
         self._reactor = reactor
         self._is_stopping = False
         self._thread = threading.Thread(target=self._run, name="audit", daemon=True)
 
     def start(self) -> None:
+        with suppress(OSError):
+            self.log.add_lost_accesses(int(self._mark.stat().st_mtime * 1000))
         self._thread.start()
 
     def stop(self) -> None:
         self._is_stopping = True
         self.log.is_urgent.set()
         self._thread.join(STOP_WAIT_S)
+        if self._thread.is_alive():
+            self._update_mark(is_behind=True)
 
     def _run(self) -> None:
-        problem = ""
+        problem = None
         while True:
             self.log.is_urgent.clear()
             is_last_round = self._is_stopping
+            began_s = time.time()
             self.log.write_queued()
+            if not self.log.problem:
+                self._written_s = began_s
+            if self.log.problem != problem:
+                self._update_mark(is_behind=bool(self.log.problem))
+                if self.log.problem or problem:
+                    self._reactor.callFromThread(self._report, self.log.problem)
+                problem = self.log.problem
             if is_last_round:
                 break
-            if self.log.problem != problem:
-                problem = self.log.problem
-                self._reactor.callFromThread(self._report, problem)
             self.log.is_urgent.wait(INTERVAL_S)
         self.log.close()
+
+    def _update_mark(self, *, is_behind: bool) -> None:
+        with suppress(OSError):  # If the mark exists already, its earlier time stays.
+            if is_behind:
+                os.close(create_private(str(self._mark)))
+                os.utime(self._mark, (self._written_s, self._written_s))
+            else:
+                self._mark.unlink()
 
     def _report(self, problem: str) -> None:
         if problem:

@@ -75,10 +75,7 @@ def test_a_flood_of_reads_pushes_out_no_change():
     assert lines_in(files, "access")[-1] == {"time": "2023-11-14T22:13:20.000Z", "key": "k499"}
 
 
-def test_files_that_a_shipper_holds_open_on_windows_are_rotated():
-    files = MemoryFiles()
-    log = open_log(files)
-    refuse(files, ("remove",))
+def hold_open(files):
     rename = files.rename
 
     def rename_unless_held(old, new, **options):
@@ -87,6 +84,27 @@ def test_files_that_a_shipper_holds_open_on_windows_are_rotated():
         rename(old, new, **options)
 
     files.rename = rename_unless_held
+
+
+def test_a_rotation_that_keeps_failing_pushes_out_no_line():
+    files = MemoryFiles()
+    log = open_log(files)
+    write(log, range(1, 30))
+    hold_open(files)
+    refuse(files, ("truncate",))
+    for revision in range(30, 60):
+        write(log, [revision])
+    assert log.problem
+    files.before_step = None
+    log.write_queued()
+    assert revisions_in(files) == list(range(1, 60))
+
+
+def test_files_that_a_shipper_holds_open_on_windows_are_rotated():
+    files = MemoryFiles()
+    log = open_log(files)
+    hold_open(files)
+    refuse(files, ("remove",))
     write(log, range(1, 301))
     kept = revisions_in(files)
     assert (log.problem, kept) == ("", list(range(kept[0], 301)))

@@ -1,0 +1,73 @@
+"""The audit log on a real disk."""
+
+import json
+import shutil
+import sys
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from minicloud.common.addresses import Address
+from minicloud.config import Settings
+from minicloud.service.audit_thread import AuditThread
+from minicloud.service.data_folder import with_data_folder
+
+REACTOR = SimpleNamespace(seconds=time.monotonic, callFromThread=lambda *_: None)
+
+
+def run(data_dir, *keys):
+    """Start and stop a thread, which gets a read of each key."""
+    thread = AuditThread(data_dir / "audit", None, data_dir, REACTOR)
+    thread.start()
+    for key in keys:
+        thread.log.add_access({"action": "read", "key": key})
+    thread.stop()
+    return thread.log
+
+
+def accesses(data_dir):
+    return [json.loads(line) for line in (data_dir / "audit" / "access.jsonl").read_bytes().splitlines()]
+
+
+def test_a_stop_writes_the_last_lines_into_private_files(tmp_path):
+    run(tmp_path, "a")
+    run(tmp_path, "b")
+    assert [line["key"] for line in accesses(tmp_path)] == ["a", "b"]
+    if sys.platform != "win32":
+        assert [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077] == []
+
+
+def test_one_gap_stands_for_the_reads_that_restarts_have_lost(tmp_path):
+    (tmp_path / "audit").write_bytes(b"a file is in the way")
+    assert run(tmp_path, "lost").problem
+    assert run(tmp_path, "lost, too").problem
+    (tmp_path / "audit").unlink()
+    run(tmp_path, "a")
+    run(tmp_path, "b")
+    gap, *others = accesses(tmp_path)
+    assert (gap["action"], [line["key"] for line in others]) == ("gap", ["a", "b"])
+    assert gap["from"] <= gap["to"] <= others[0]["time"]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot delete a folder that is in use")
+def test_a_deleted_audit_folder_comes_back_but_not_a_deleted_data_folder(tmp_path):
+    data_dir = tmp_path / "data"
+    log = AuditThread(data_dir / "audit", None, data_dir, REACTOR).log
+    log.write_queued()
+    shutil.rmtree(data_dir / "audit")
+    log.add_access({"key": "a"})
+    log.write_queued()
+    assert [line["key"] for line in accesses(data_dir)] == ["a"]
+    shutil.rmtree(data_dir)
+    log.add_access({"key": "b"})
+    log.write_queued()
+    assert log.problem
+    assert not data_dir.exists()
+
+
+@pytest.mark.parametrize(("audit_dir", "expected"), [("data/audit", "local/audit"), ("data-audit", "data-audit")])
+def test_an_audit_folder_follows_the_data_folder_out_of_a_synced_folder(audit_dir, expected):
+    settings = Settings("n1", Address("127.0.0.1", 9001), data_dir=Path("data"), audit_dir=Path(audit_dir))
+    assert with_data_folder(settings, Path("local")).audit_dir == Path(expected)
