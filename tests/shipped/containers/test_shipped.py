@@ -237,6 +237,8 @@ def test_a_node_reads_secret_and_token_from_the_environment(service: dict[str, A
         SECRET,
         "AUTH_TOKEN",
         "MINICLOUD_ALLOW_TOKEN_REMOVAL",
+        "MINICLOUD_AUDIT_DIR",
+        "MINICLOUD_AUDIT_MAX_BYTES",
         "MINICLOUD_AUTH_READS",
         "MINICLOUD_BOOTSTRAP_EXPECT",
         "MINICLOUD_RAFT_LISTEN_ADDR",
