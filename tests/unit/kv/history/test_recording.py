@@ -1,8 +1,10 @@
 """The bounds of the history: who loses what, and how much one entry does. ``test_model`` checks that the answers are true."""
 
+import random
+
 import pytest
 
-from minicloud.kv import rewrites
+from minicloud.kv import ordered, rewrites
 from minicloud.kv.commands import (
     MAX_EDIT_BYTES,
     MAX_EDITS,
@@ -32,6 +34,7 @@ from minicloud.kv.store import Store
 from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 from minicloud.wire.commands import check_command, check_size
 from minicloud.wire.errors import WireError
+from minicloud.wire.handshake import FORMAT
 from minicloud.wire.limits import MAX_LINE_BYTES
 from tests.sim.history_model import listing_at
 from tests.support.stores import finish, state_of
@@ -280,3 +283,29 @@ def test_a_large_delete_leaves_most_of_its_dropping_to_later_entries(monkeypatch
     assert store.history.has_work is is_left_for_later
     run(store, CompactHistory())
     assert store.history.bytes_used <= 5000
+
+
+@pytest.mark.medium(but_first=2)
+@pytest.mark.parametrize("seed", range(6))
+def test_a_delete_of_many_keys_leaves_the_same_history_as_the_general_path(seed, monkeypatch):
+    monkeypatch.setattr(ordered, "MAX_BLOCK_KEYS", 9)
+    states = []
+    for min_bulk_deletes in (1, 10**9):
+        monkeypatch.setattr(recording, "MIN_BULK_DELETES", min_bulk_deletes)
+        chance = random.Random(seed)
+        store = new_store(limit_bytes=chance.choice([0, 100_000]), format=seed % 2 * FORMAT)
+        states.append([])
+        for number in range(900):
+            folder = chance.choice(["a/", "a/b/", "c/", "é"])
+            note = chance.choice(["", "", "", "why"])
+            if number % 150 == 149:
+                frozen = store.history.freeze()
+                blocks = [dict(block) for block in frozen.blocks]
+                run(store, DeletePrefix(chance.choice(["", "", folder])), note=note)
+                assert frozen.blocks == blocks, "a snapshot that is being written must not change"
+                states[-1].append((state_of(store), store.history.key_count))
+            elif number % 150 == 148:
+                run(store, SetRule(folder, chance.choice([0, 1, 2, 10]), DAY_MS))
+            else:
+                run(store, Put(f"{folder}{chance.randrange(20)}", b"v" * chance.randrange(3)), note=note)
+    assert states[0] == states[1]
