@@ -133,7 +133,7 @@ def test_a_response_without_values_has_no_line(world):
 
 def test_an_export_and_the_holders_of_locks_are_reads(world, bob):
     assert world.ask("POST", "/locks/shop/nightly?ttl=1m", bob, b"web1").code == 200
-    assert KEY in Download(world, "?prefix=shop/", "follower", bob | NDJSON).keys()
+    assert Download(world, "?prefix=shop/", "follower", bob | NDJSON).keys() == ["shop/nightly", KEY]
     send(world, "GET", "/locks?prefix=shop/", None, bob)
     assert lines(world) == [read("bob", prefix="shop/"), read("bob", key="shop/nightly")]
 
