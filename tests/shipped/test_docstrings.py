@@ -30,7 +30,7 @@ PLAIN_FIELDS = {
     "snapshot_index version cluster_id",
     "ReadyDocument": "ready checks",
     "RevokedTokenDocument": "name revision",
-    "RightsDocument": "name read_only prefixes read_prefixes backup",
+    "RightsDocument": "read_only prefixes read_prefixes backup",
     "Section": "heading text",
     "ServerDocument": "node_id raft_addr http_addr suffrage",
     "StallDocument": "length_ms",
