@@ -9,7 +9,7 @@ import pytest
 from minicloud.common.durations import parse_seconds
 from tests.releases.sources import KEPT, RELEASES
 from tests.releases.writing import ADMIN_TOKEN, history_of
-from tests.support.cluster import nodes_in
+from tests.support.cluster import nodes_in, wait_for
 from tests.support.processes import CLOUDCTL, run
 from tests.support.with_token import with_token
 
@@ -19,6 +19,8 @@ from tests.support.with_token import with_token
 # In ``kept/format-7``, each has dropped repeats of two authors, a removed rule, a released key, and an import with an Idempotency-Key.
 # In ``kept/format-8``, each has a token with read prefixes, its heir, and a token for backups. Its backup was made with ``--all``.
 # In ``kept/format-9``, each has an edited token with an earlier secret and a last use. Its backup has them, too.
+# In ``kept/format-10``, each has an administrator's token with a last use that was moved back, and writes that held locks have refused.
+# Its log has changes of members with their author.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
@@ -81,7 +83,7 @@ def unpack(release, nodes):
 
 @pytest.mark.medium(but_first=1)
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 10))])
+@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 11))])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)
@@ -179,6 +181,48 @@ def test_the_times_and_the_earlier_secrets_of_format_9_open_whole(tmp_path):
             assert len(found["earlier_secrets_expire_in"]) == len(token["earlier_secrets_expire_in"])
 
 
+def assert_has_administrators(node):
+    secrets = json.loads((KEPT / "format-10" / "tokens.json").read_text(encoding="ascii"))
+    assert list(secrets) == ["snapshot", "log"]
+    for secret in secrets.values():
+        listed = with_token(node, secret).json("/tokens")["tokens"]
+        assert [each["name"] for each in listed if each["admin"]] == ["log-ann", "snapshot-ann"]
+
+
+@pytest.mark.thorough
+def test_the_administrators_authors_and_held_locks_of_format_10_open_whole(tmp_path):
+    kept = json.loads((KEPT / "format-10" / "listed.json").read_text(encoding="ascii"))
+    audit = tmp_path / "audit"
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-10", nodes)
+        node = nodes.add("node1", bootstrap=True, auth_token=ADMIN_TOKEN, auth_reads=True, audit_dir=str(audit))
+        admin = with_token(node.start().wait_ready(), ADMIN_TOKEN)
+        assert [each["last_used"] for each in admin.json("/tokens")["tokens"]] == [each["last_used"] for each in kept]
+        assert_has_administrators(node)
+        for part in ("snapshot", "log"):
+            assert admin.ask("PUT", f"/kv/{part}/job", b"refused").json()["code"] == "conflict"
+            txn = json.dumps({"then": [{"put": {"key": f"{part}/freed", "value": "refused"}}]}).encode()
+            retry = admin.ask("POST", "/txn", txn, Content_Type="application/json", Idempotency_Key=f"refused-{part}")
+            assert retry.json()["code"] == "conflict"
+
+        def authors():
+            text = "".join(path.read_text(encoding="utf-8") for path in audit.glob("changes.jsonl"))
+            lines = map(json.loads, text.split("\n")[:-1])
+            return [line["by"] for line in lines if line["action"] == "member_remove"]
+
+        assert wait_for(authors, "the audit log has the changes of members") == ["log-ann"]
+        nodes.check_logs()
+
+
+@pytest.mark.thorough
+def test_the_administrators_of_format_10_come_back_from_a_full_backup(tmp_path):
+    backup = (KEPT / "format-10" / "backup.ndjson").read_bytes()
+    with nodes_in(tmp_path) as nodes:
+        node = nodes.add("node1", bootstrap=True, auth_token=ADMIN_TOKEN).start().wait_ready()
+        with_token(node, ADMIN_TOKEN).succeed("POST", "/raft/restore?all", backup, Content_Type="application/x-ndjson")
+        assert_has_administrators(node)
+
+
 @pytest.mark.thorough
 def test_the_history_of_format_7_opens_whole(tmp_path):
     kept = json.loads((KEPT / "format-7" / "history.json").read_text(encoding="ascii"))
@@ -253,7 +297,7 @@ def test_leases_queues_and_tokens_go_on_working(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8", "format-9"])
+@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8", "format-9", "format-10"])
 def test_a_backup_fills_a_new_cluster_and_replaces_a_live_one(release, tmp_path):
     backup = str(KEPT / release / "backup.ndjson")
     with nodes_in(tmp_path) as nodes:

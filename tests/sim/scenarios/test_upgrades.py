@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import Add, Put
-from minicloud.kv.outcomes import AddDone, PutDone
+from minicloud.kv.commands import Acquire, Add, Put
+from minicloud.kv.outcomes import AddDone, Conflict, PutDone
 from minicloud.node.errors import UpgradeNeeded
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, OLDEST_PEER_FORMAT
@@ -99,6 +99,17 @@ def test_a_new_command_is_rejected_until_all_members_support_it(monkeypatch):
     upgrade(world, "n3")
     result(world, leader_of(world).node.propose(NEW_COMMAND, 5.0))
     assert len(leader_of(world).node.store.tokens) == 1
+    check(world)
+
+
+def test_a_held_lock_refuses_a_write_only_when_all_members_would_refuse_it(monkeypatch):
+    world = world_in_upgrade(monkeypatch, "n3")
+    leader = elect(world, "n1")
+    for key in ("before", "after"):
+        result(world, leader.node.propose(Acquire(key, b"holder", 3_600_000, "ticket"), 5.0))
+    assert isinstance(result(world, leader.node.propose(Put("before", b"1"), 5.0)), PutDone)
+    upgrade(world, "n3")
+    assert isinstance(result(world, leader_of(world).node.propose(Put("after", b"1"), 5.0)), Conflict)
     check(world)
 
 
