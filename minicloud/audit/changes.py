@@ -30,26 +30,22 @@ _log = Logger()
 
 
 class ChangeLog:
-    def __init__(self, audit: AuditLog | None, cluster_id: Callable[[], str], logged_index: int) -> None:
+    def __init__(
+        self, audit: AuditLog | None, store: Store, log: RaftLog, cluster_id: Callable[[], str], logged_index: int
+    ) -> None:
         """An earlier process has given the entries up to ``logged_index`` to the ordinary log."""
         self._audit = audit
+        self._raft_log = log
         self._cluster_id = cluster_id
         self._logged_index = logged_index
-        self._written_index = 0  # An earlier process has written the lines up to this entry.
-        self._configuration = Configuration()
+        # How far an earlier process has written the file. None once this one has begun to write.
+        self._earlier: Position | None = None
+        if audit is not None and audit.position.cluster_id == cluster_id():
+            self._earlier = audit.position
         self._lines: list[bytes] = []
         self._first_revision = 1  # of the entries since the last flush
         self._stamp: tuple[int, str | None, str] | None = None  # the time, author and note in the template
         self._template = b""
-
-    def resume(self, store: Store, log: RaftLog) -> None:
-        """Begin with the store and the log that a starting node has loaded."""
-        # If the log lacks the file's last entry, the data folder was rebuilt or put back. The same
-        # revisions may then stand for other changes, so all entries get their lines again.
-        if self._audit is not None:
-            last = self._audit.position
-            if last.cluster_id == self._cluster_id() and log.matches(last.index, last.term):
-                self._written_index = last.index
         index = store.applied_index
         self.follow(store, log.term_at(index) or 0, log.configuration_at(index)[1])
 
@@ -72,11 +68,21 @@ class ChangeLog:
         if self._audit is None:
             return
         revision = store.revision
-        if store.applied_index > self._written_index:
+        if store.applied_index and not self._is_written(store.applied_index):
+            self._earlier = None
             position = Position(self._cluster_id(), store.applied_index, term, revision)
             self._audit.add_changes(b"".join(self._lines), self._first_revision, position)
             self._lines.clear()
         self._first_revision = revision + 1
+
+    def _is_written(self, index: int) -> bool:
+        """Return whether an earlier process has written the lines of an entry.
+
+        Only a log that has the file's last entry proves that. Otherwise, data folders may have been
+        put back, so that the same revisions now stand for other changes.
+        """
+        earlier = self._earlier
+        return earlier is not None and index <= earlier.index and self._raft_log.matches(earlier.index, earlier.term)
 
     def hurry(self, index: int) -> bool:
         """Ask for the lines up to an entry to be synced now. Return whether to wait for that."""
@@ -91,7 +97,7 @@ class ChangeLog:
         if type(outcome) is not PutDone:
             self._add_events(store, entry, outcome)
         if touched := store.touched:
-            if entry.index > self._written_index and type(outcome) not in ENDING_KEYS:
+            if type(outcome) not in ENDING_KEYS and not self._is_written(entry.index):
                 self._add_keys(store, touched)
             touched.clear()
 
@@ -110,7 +116,7 @@ class ChangeLog:
                 self._add_event(store, event, *store.history.last_stamp)
 
     def _add_event(self, store: Store, event: Event, time_ms: int, by: str | None, note: str = "") -> None:
-        if store.applied_index <= self._written_index:
+        if self._is_written(store.applied_index):
             return
         line = {"revision": store.revision, "time": time_text(time_ms), "by": by} | event
         if self._audit is not None:

@@ -14,6 +14,7 @@ from minicloud.kv.store import Store
 from minicloud.node.applying import apply_entry
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import Entry, EntryKind
+from minicloud.raft.log import RaftLog
 from minicloud.wire.handshake import FORMAT
 from tests.support.audit_files import lines_in
 from tests.support.memory_files import MemoryFiles
@@ -29,12 +30,12 @@ LOCK = c.Acquire("k", b"me", 9000, "ticket")
 
 
 class Applier:
-    def __init__(self):
-        self.files = MemoryFiles()
+    def __init__(self, files=None, log=None):
+        self.files = files or MemoryFiles()
         self.store = Store()
         self.audit = AuditLog(self.files, None, 0, lambda: 0.0, lambda: 0.0)
-        self.change_log = ChangeLog(self.audit, lambda: "cluster", logged_index=0)
-        self.change_log.follow(self.store, 0, Configuration())
+        self.change_log = ChangeLog(self.audit, self.store, log or RaftLog(None, ()), lambda: "cluster", logged_index=0)
+        self.audit.write_queued()
 
     def apply(self, item, by="ann", note=""):
         """Return the lines of a command or a configuration."""
@@ -175,6 +176,18 @@ def test_members_have_the_author_and_the_time_of_their_configuration():
     assert (replaced["action"], replaced["new_folder"]) == ("member_change", True)
     unsigned = applier.apply(Configuration((), 9))
     assert unsigned == [{"revision": 6, "time": None, "by": None, "action": "member_remove", "member": "n1"}]
+
+
+def test_an_entry_that_replaces_a_written_one_gets_its_line():
+    """That happens if the other nodes' folders were put back to an earlier state."""
+    first = Applier()
+    first.apply(c.Put("kept", b"1"))
+    first.apply(c.Put("erased", b"1"))
+    log = RaftLog(None, [Entry(1, index, kind=EntryKind.NO_OP) for index in (1, 2)])
+    second = Applier(first.files.kill(), log)
+    assert second.apply(c.Put("kept", b"1")) == []
+    log.truncate_from(2)
+    assert [line["key"] for line in second.apply(c.Put("new", b"1"))] == ["new"]
 
 
 def test_the_ordinary_log_has_neither_keys_nor_notes():
