@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import Any
 
 from twisted.internet.interfaces import IDelayedCall
@@ -55,8 +56,9 @@ class RequestTimeouts:
         self.sent()
 
     def sent(self) -> None:
-        self._last_piece_at = self._reactor.seconds()
-        self._reset_timer()
+        if self._read_timeout_s < inf:
+            self._last_piece_at = self._reactor.seconds()
+            self._reset_timer()
 
     def end(self) -> None:
         if self._timer is not None and self._timer.active():
