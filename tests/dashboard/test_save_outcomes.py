@@ -53,7 +53,7 @@ REPLACED = "warn: shop: 1 of 1 instances stopped reporting. Started since: 1."
 NO_EFFECT = "none: shop has read it, but reports no effect"
 MAYBE = "It may have had this value, another prefix may override it, or on_change may still be running."
 OVERRIDDEN = "A later prefix may override it, or the program had this value, or prefers its own."
-WAS_SILENT = "already silent before your change. An instance that is only cut off still runs its earlier settings."
+WAS_SILENT = "already silent before your change. Earlier settings may still run there."
 AGAIN = "none: shop is current again. It goes on with settings that it already had."
 
 
