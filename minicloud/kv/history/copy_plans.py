@@ -7,9 +7,10 @@ a frozen view, which shows all keys at the plan's revision.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import chain
 from typing import Literal, TypeAlias
 
-from attrs import define, frozen
+from attrs import frozen
 
 from minicloud.common.keys import MAX_KEY_BYTES
 from minicloud.kv.commands import Guard
@@ -98,8 +99,8 @@ def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
     plan.skipped = [key for folder in folders.values() for key in folder.in_use]
     if folders:
         sources = folders[copy.source].permanent
-        is_empty = all(_is_folder_marker(key, record) for key, record in sources.items())
-        if is_empty and not folders[copy.source].excluded_count:
+        found = chain(sources.items(), folders[copy.source].excluded.items())
+        if all(_is_folder_marker(key, record) for key, record in found):
             raise NoSource(copy.source)
         yield from _check_excluded(store, copy)
     else:
@@ -113,7 +114,7 @@ def plan_copy(store: Store, copy: Copy) -> Steps[EditPlan]:
     elif copy.is_of_folder and copy.mode == "exact":
         targets = folders[copy.target].permanent
         yield from _delete_other_keys(copy, sources, targets, plan)
-        plan.guard = Guard(copy.target, plan.revision, len(targets) + folders[copy.target].excluded_count)
+        plan.guard = Guard(copy.target, plan.revision, len(targets) + len(folders[copy.target].excluded))
     return plan
 
 
@@ -122,13 +123,13 @@ def keys_in_use(store: Store, copy: Copy) -> Steps[list[str]]:
     return [key for folder in folders.values() for key in folder.in_use]
 
 
-@define
+@frozen
 class _Folder:
-    """The keys of a folder at one revision, in order, without the excluded ones."""
+    """The keys of a folder at one revision, in order. None is in two fields."""
 
     permanent: dict[str, Record]
     in_use: list[str]  # The locks and the expiring keys.
-    excluded_count: int = 0  # How many more permanent keys the folder has.
+    excluded: dict[str, Record]  # The permanent keys among the excluded ones.
 
 
 def _read_folders(store: Store, copy: Copy) -> Steps[dict[str, _Folder]]:
@@ -141,17 +142,16 @@ def _read_folders(store: Store, copy: Copy) -> Steps[dict[str, _Folder]]:
 
 
 def _read_folder(copy: Copy, name: str, view: FrozenView) -> Steps[_Folder]:
-    folder = _Folder(permanent={}, in_use=[])
+    folder = _Folder(permanent={}, in_use=[], excluded={})
     step_keys = 0
     while records := view.next_records():
         for key, record in records.items():
             if not key.startswith(name):
                 continue  # A view has whole blocks, which can include the folder's neighbours.
-            if copy.excluded and copy.is_excluded(key.removeprefix(name)):
-                folder.excluded_count += is_permanent(record)
-            elif is_permanent(record):
-                folder.permanent[key] = record
-            else:
+            is_excluded = bool(copy.excluded) and copy.is_excluded(key.removeprefix(name))
+            if is_permanent(record):
+                (folder.excluded if is_excluded else folder.permanent)[key] = record
+            elif not is_excluded:
                 folder.in_use.append(key)
         step_keys += len(records)
         if step_keys >= STEP_KEYS:

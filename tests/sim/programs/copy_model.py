@@ -26,9 +26,18 @@ class CopyModel:
     is_move: bool
     names: tuple[str, ...] | None = None
     """The chosen keys of the source folder."""
+    excluded: tuple[str, ...] = ()
+    """The keys and subfolders that stay as they are, relative to both folders."""
 
     def originals(self, state: State) -> dict[str, Record]:
-        """Return the records to copy, by their new names. Folder markers alone count as nothing."""
+        """Return the records to copy, by their new names."""
+        return {key: record for key, record in self._with_excluded(state).items() if not self._is_excluded(key)}
+
+    def _is_excluded(self, key: str) -> bool:
+        return any(_is_in(key, folder + name) for folder in (self.source, self.target) for name in self.excluded)
+
+    def _with_excluded(self, state: State) -> dict[str, Record]:
+        """Folder markers alone count as nothing."""
         records = _permanent(state, self.source)
         if self.names is not None:
             if not self._named_keys <= records.keys():
@@ -42,7 +51,8 @@ class CopyModel:
         """Return the locks and expiring keys that the response must list as skipped."""
         if self._named_keys:
             return set()
-        return {key for key, record in state.items() if _is_in(key, self.source) and not is_kept(record)}
+        in_use = {key for key, record in state.items() if _is_in(key, self.source) and not is_kept(record)}
+        return {key for key in in_use if not self._is_excluded(key)}
 
     def concerns(self, key: str) -> bool:
         """Return whether a key belongs to the source or to the target."""
@@ -52,7 +62,7 @@ class CopyModel:
         """Return whether the right response is 404."""
         if self._named_keys:
             return not self._named_keys <= state.keys()
-        return not self.originals(state)
+        return not self._with_excluded(state) or (bool(self.excluded) and not any(map(self._is_excluded, state)))
 
     def has_conflict(self, state: State) -> bool:
         """Return whether a key is in the way."""
@@ -90,7 +100,7 @@ class CopyModel:
         """
         originals = self.originals(source)
         deleted = {key for key, value in edits.items() if value is None}
-        if not originals or not edits.keys() - deleted <= originals.keys():
+        if not self._with_excluded(source) or not edits.keys() - deleted <= originals.keys():
             return False
         for key, original in originals.items():
             if key in edits:
@@ -128,7 +138,8 @@ class CopyModel:
         if self.is_move:
             return set(_permanent(source, self.source))
         if self._mirrors_folder:
-            return _permanent(target, self.target).keys() - self.originals(source).keys()
+            others = _permanent(target, self.target).keys() - self.originals(source).keys()
+            return {key for key in others if not self._is_excluded(key)}
         return set()
 
     @property

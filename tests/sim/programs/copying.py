@@ -182,18 +182,19 @@ async def race(program: Program, *rivals: Callable[[], Awaitable[MethodCall]]) -
 def _draw(program: Program, *, is_move: bool) -> CopyModel:
     random = program.random
     source, target = random.sample(FOLDERS, 2)
-    shape = random.choice(("folder", "folder", "folder", "subfolder", "key", "key"))
+    shape = random.choice(("folder", "folder", "excluding", "subfolder", "key", "key"))
     if shape == "subfolder":
         source += MARKER
         target += MARKER
     elif shape == "key":
         source += random.choice(NAMES)
         target += random.choice(NAMES)
-    return CopyModel(source, target, random.choice(MOVE_MODES if is_move else COPY_MODES), is_move)
+    mode = random.choice(MOVE_MODES if is_move else COPY_MODES)
+    return CopyModel(source, target, mode, is_move, excluded=(MARKER,) if shape == "excluding" and not is_move else ())
 
 
 def _send(program: Program, model: CopyModel, **options: Any) -> Awaitable[RewriteResult]:
-    method = program.kv.move if model.is_move else partial(program.kv.copy, keys=model.names)
+    method = program.kv.move if model.is_move else partial(program.kv.copy, keys=model.names, exclude=model.excluded)
     return method(model.source, model.target, mode=model.mode, **options)
 
 
@@ -258,6 +259,8 @@ def _check_entries(program: Program, model: CopyModel, call: MethodCall) -> None
             raise Violation(TRUE_COPY, f"entry {entry.index} has written {entry.changes} over {before}: {call}")
         verb = "moves" if model.is_move else "copies"
         program.fleet.world.reached.add(f"{verb} with mode {model.mode or 'default'}")
+        if model.excluded:
+            program.fleet.world.reached.add("copies that exclude keys")
         if model.names is not None:
             program.fleet.world.reached.add("copies of chosen keys")
 

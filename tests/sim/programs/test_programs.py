@@ -98,6 +98,7 @@ def test_competing_programs_copy_move_and_merge_in_every_way():
         "copies with a plan",
         "copies that skip keys",
         "copies of chosen keys",
+        "copies that exclude keys",
         "merges that delete",
         "merges with conditions",
         "merges with a plan",
