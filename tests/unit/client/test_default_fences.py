@@ -26,6 +26,9 @@ RIGHTS = {
     "u": {"role": "application", "name": "u"},
     "root": {"role": "admin", "name": None},
     "root2": {"role": "admin", "name": None},
+    "ann": {"role": "admin", "name": "ann"},
+    "ann2": {"role": "admin", "name": "ann"},
+    "bob": {"role": "admin", "name": "bob"},
 }
 
 WRITES = {
@@ -88,7 +91,7 @@ def node():
 @pytest.fixture
 def in_job(monkeypatch):
     def enter(cluster_id="1", token="t"):
-        job = JobFence.of("job:7", ChosenCluster(servers=(SERVER,), token=token), cluster_id, "application admin")
+        job = JobFence.of("job:7", ChosenCluster(servers=(SERVER,), token=token), cluster_id, "admin")
         for name, value in job.as_variables().items():
             monkeypatch.setenv(name, value)
 
@@ -210,9 +213,13 @@ def test_so_is_a_client_in_a_job(node, in_job, host, token, is_fenced):
     assert node.fence_of(WRITES["put"], kv, fence=False) is None
 
 
-def test_two_secrets_of_the_administrator_are_one_token(node):
-    with node.at("a", "root").lock("lock", TTL_S):
-        assert node.fence_of_put(node.at("a", "root2")) == "lock:12"
+@pytest.mark.parametrize(
+    ("holder", "writer", "fence"),
+    [("root", "root2", "lock:12"), ("ann", "ann2", "lock:12"), ("ann", "bob", None), ("ann", "root", None)],
+)
+def test_only_the_secrets_of_one_administrator_are_one_token(node, holder, writer, fence):
+    with node.at("a", holder).lock("lock", TTL_S):
+        assert node.fence_of_put(node.at("a", writer)) == fence
 
 
 @pytest.mark.parametrize("host", ["same", "other"])
