@@ -116,7 +116,7 @@ async def test_a_revision_is_one_entry_with_old_and_new_values_and_is_undone_who
     assert await texts(page, f"{newest} > p") == ["db1 is full"]
     assert sorted(await texts(page, f"{newest} .change > p")) == [
         "site/hostchanged",
-        "site/poolcreated",
+        "site/poolwritten; had no permanent value",
         "site/portdeleted",
     ]
     assert sorted(await texts(page, f"{newest} .line.removed")) == ["5432", "db1 in Paris"]
