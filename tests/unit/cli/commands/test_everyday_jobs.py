@@ -157,6 +157,13 @@ def test_a_node_without_the_flag_must_be_upgraded(cloudctl, network, monkeypatch
     assert f"unknown parameter {flag!r}" in done.err and "Hint: upgrade all members" in done.err
 
 
+@pytest.mark.parametrize(("status", "code"), [(404, "unknown_path"), (405, "method_not_allowed")])
+def test_a_node_without_the_route_may_be_too_old(cloudctl, network, status, code):
+    network.serve(SERVER, always=problem(status, code))
+    done = cloudctl("token", "rotate", "shop", "--grace", "1h")
+    assert done.status == 1 and "older version" in done.err
+
+
 @pytest.mark.parametrize("command", ["copy shop/ new/", "move shop/ new/", "apply - --prefix new/"])
 def test_a_dry_run_is_a_check_that_succeeds(cloudctl, world, settings, monkeypatch, command):
     def run(*options):
