@@ -119,7 +119,7 @@ def test_a_copy_that_has_seen_many_elections_does_not_depose_the_majority(restar
 
 
 @pytest.mark.parametrize("snapshot_entries", [NEVER, 5])
-@pytest.mark.parametrize(("late_writes", "new_writes"), [(3, 8), (40, 8), (12, 60)])
+@pytest.mark.parametrize(("late_writes", "new_writes"), [(3, 8), (40, 8), (12, 60), (13, 61), (14, 62)])
 def test_a_leader_outlasts_a_copy_with_a_higher_term(snapshot_entries, late_writes, new_writes):
     world = put_back(late_writes, snapshot_entries=snapshot_entries, restarts=2, clock_error_s=-3600.0)
     check_rebuilt(world, new_writes)

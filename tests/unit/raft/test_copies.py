@@ -13,6 +13,7 @@ from minicloud.raft.messages import (
     AppendEntries,
     Heartbeat,
     HeartbeatReply,
+    InstallSnapshot,
     PreVoteReply,
     PreVoteRequest,
     ReadIndexReply,
@@ -74,13 +75,24 @@ def test_a_contradicted_follower_acknowledges_nothing_and_serves_no_read(message
     assert (server.flush(), server.effects("read_states"), server.raft.log.last_index) == ([], [], 4)
 
 
-def test_a_compacted_entry_is_contradicted_by_a_term_from_before_the_last_jump() -> None:
-    server = follower(1, 4, 4, 4, commit_index=5)
-    server.raft.snapshot_taken(meta(5, 4), 5)
-    for index, term in ((2, 1), (3, 4)):
-        assert server.reply("b", AppendEntries(TERM, index, term, (), 5)).success
+def offered(*term_jumps: tuple[int, int], commit_index: int = 5) -> Lone:
+    """Return a follower with a jump to term 4 at entry 3, which has been offered a snapshot."""
+    server = follower(1, 4, 4, 4, commit_index=commit_index)
+    server.raft.snapshot_taken(meta(commit_index, server.raft.log.term_at(commit_index)), commit_index)
+    server.step("b", InstallSnapshot(TERM, evolve(meta(9, TERM), term_jumps=term_jumps), 0, b"x", 1))
+    return server
+
+
+@pytest.mark.parametrize("jump", [(2, 3), (3, 3)])
+def test_a_snapshot_that_lacks_a_committed_jump_contradicts_it(jump) -> None:
     with pytest.raises(Contradicted):
-        server.step("b", AppendEntries(TERM, 3, 3, (), 5))
+        offered(jump)
+    assert offered(jump, commit_index=2).effects("chunks")
+
+
+@pytest.mark.parametrize("jumps", [(), ((3, 4),), ((8, TERM),)])
+def test_a_snapshot_need_not_list_the_jumps_before_its_first_one(jumps) -> None:
+    assert offered(*jumps).effects("chunks")
 
 
 def test_an_entry_that_is_not_committed_is_replaced_as_usual() -> None:
