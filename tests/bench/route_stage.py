@@ -134,7 +134,8 @@ class PreparedCluster:
             self.send("PUT", f"/kv/searched/{number}", value)
 
     def put_largest(self) -> None:
-        """Give the longest key the largest value."""
+        """Give the longest key the largest value. An earlier row may have left that key as a held lock."""
+        self.delete_largest()
         self.send("PUT", f"/kv/{LONGEST_KEY}", LARGEST_VALUE)
 
     def delete_largest(self) -> None:
