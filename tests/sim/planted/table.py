@@ -182,6 +182,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "fence_of_any_client": (0, "stores match the model"),
     "renewing_loses_the_lock": (0, "stores match the model"),
     "fence_ignored_for_many_keys": (0, "stores match the model"),
+    "held_lock_takes_any_write": (0, "stores match the model"),
     "renewed_keys_expire": (45, "stores match the model"),
     "adding_renews": (2, "stores match the model"),
     "snapshot_forgets_ttls": (0, "state machine safety"),
