@@ -49,9 +49,9 @@ def half_of_a_move(revision: int, at: int) -> Problem:
     # a partial undo does not plan again.
     detail = (
         f"The revision {revision} wrote this key and deleted another key with the same value, as a move does, "
-        "so this undo would leave the value under neither name. Nothing was changed. "
+        "so this undo could leave the value under neither name. Nothing was changed. "
         f"To take back the whole revision, run 'cloudctl undo --revision {revision}'. "
-        f"To give up the value, use 'cloudctl delete', or undo with --at {at}."
+        f"If the old name is back already, or to give up the value, undo with --at {at}, or use 'cloudctl delete'."
     )
     return Code.CONFLICT(detail, key=None, current_revision=None)
 

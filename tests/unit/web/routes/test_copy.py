@@ -209,6 +209,16 @@ def test_a_moment_or_the_old_name_takes_back_one_key_of_a_move(world):
     assert counts(undo(world, "key=a/other")) == (1, 0)
 
 
+def test_the_refusal_names_the_undo_that_works_once_the_old_name_is_back(world):
+    at = copy(world, "a/new", "c", "move").json["revision"] - 1
+    undo(world, "key=a/new")
+    assert (
+        f"If the old name is back already, or to give up the value, undo with --at {at},"
+        in undo(world, "key=c").json["detail"]
+    )
+    assert (counts(undo(world, f"key=c&at={at}")), world.value("a/new")) == ((0, 1), b"1")
+
+
 def test_a_change_after_a_move_is_taken_back(world):
     copy(world, "a/new", "c", "move")
     world.put("c", b"changed")

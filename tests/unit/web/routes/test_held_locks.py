@@ -68,6 +68,12 @@ def test_the_holder_changes_the_key_which_stays_a_lock(world, name):
     assert send(world, WRITES["put"]).problem == "conflict"
 
 
+def test_a_holder_that_renews_by_revision_is_told_what_a_renewal_needs(world):
+    take(world)
+    refused = world.ask("PUT", "/kv/job?ttl=1m", {"If-Match": f'"{world.node().store.get("job").revision}"'}, b"1")
+    assert "A renewal needs the fence and a ttl" in refused.json["detail"]
+
+
 def test_a_put_with_a_lease_is_refused(world):
     lease = world.ask("POST", "/leases?ttl=1m").json["id"]
     assert world.ask("PUT", f"/kv/job?lease={lease}&fence={take(world)}", body=b"2").problem == "conflict"
