@@ -105,7 +105,7 @@ def test_nothing_that_was_planted_is_in_the_archive(tmp_path: Path) -> None:
             assert 'route="/kv/{key}"' in files[f"{folder}/metrics.txt"]
             for text in (f"node {name} serves HTTP", "linked with node node", "cause=bad_line", "keeps what it"):
                 assert text in files[f"{folder}/log.txt"]
-        assert "route=DELETE /kv\n" in "".join(files.values())
+        assert "delete_prefix [details withheld] by [by withheld], at revision " in "".join(files.values())
         assert "the token is missing or wrong" in collect(cluster, "open.zip", f"{MARK}-wrong")["summary.txt"]
         refused = collect(cluster, "application.zip", application, application)
         assert refused["summary.txt"].count("log.txt: this needs the administrator's token") == 3
