@@ -229,7 +229,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "strangers_need_no_witness": (2, "a leftover of a drill stays out"),
     "any_witness_is_believed_at_once": (17, "a leftover of a drill stays out"),
     "committed_entries_are_not_compared": (3, "replicas agree"),
-    "terms_are_used_again": (27, "replicas agree"),
+    "terms_are_used_again": (111, "replicas agree"),
     "late_copy_deposes_the_leader": (9, "peers follow the protocol"),
     "ended_leases_keep_a_key": (0, "stores match the model"),
     "renewed_leases_expire": (4, "stores match the model"),
