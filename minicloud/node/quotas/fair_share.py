@@ -5,7 +5,7 @@ The resources are leases, places in the queues of locks, and remembered outcomes
 
 Once 90 % of a capacity is used, a token gets more only while it holds less than what is still free.
 So a token that has filled the 90 % gets nothing more. Other tokens can continue, but none of them
-can take all that is left. ``auth_token`` is not limited. The leader checks this rule before it
+can take all that is left. Administrators are not limited. The leader checks this rule before it
 proposes a command.
 
 An example, with a capacity of 1,000 leases. One token leaks leases, and is stopped at 900. A second
@@ -40,6 +40,11 @@ def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
     return used >= OPEN_SHARE * limit and held >= max(1, free)
 
 
+def is_administrator(store: Store, owner: int) -> bool:
+    """This looks at every token, so ask only before a refusal."""
+    return any(token.admin and token.owner_id == owner for token in store.tokens)
+
+
 class FairShare:
     """Enforces the fair shares. Leases and waiters count as soon as they are proposed."""
 
@@ -60,10 +65,14 @@ class FairShare:
                 return on_outcome  # a retry uses no additional capacity
             command = command.command
         if isinstance(command, GrantLease) and command.owner:
-            return self._lease_refusal(store, command) or _counted(self._asked_leases, command.owner, on_outcome)
-        if isinstance(command, Acquire) and command.owner and _may_join_queue(store, command):
-            return self._waiter_refusal(store, command) or _counted(self._asked_waiters, command.owner, on_outcome)
-        return on_outcome
+            asked, refusal = self._asked_leases, self._lease_refusal(store, command)
+        elif isinstance(command, Acquire) and command.owner and _may_join_queue(store, command):
+            asked, refusal = self._asked_waiters, self._waiter_refusal(store, command)
+        else:
+            return on_outcome
+        if refusal is not None and not is_administrator(store, command.owner):
+            return refusal
+        return _counted(asked, command.owner, on_outcome)
 
     def _lease_refusal(self, store: Store, command: GrantLease) -> ShareTaken | None:
         asked_by_owner = self._asked_leases[command.owner]
