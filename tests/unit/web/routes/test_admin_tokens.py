@@ -3,8 +3,10 @@
 import json
 
 import pytest
+from twisted.internet.task import deferLater
 
 from minicloud.kv.commands import RevokeToken, Stamped
+from minicloud.web.reading import confirmed
 from minicloud.wire.handshake import FORMAT
 from tests.sim.formats import world_in_upgrade
 from tests.sim.stage import elect, settle
@@ -144,3 +146,28 @@ def test_until_the_last_member_is_upgraded_the_refusal_names_it(world, monkeypat
     cluster.restart("n3")
     mixed.wait_for(lambda: mixed.node().cluster_format == FORMAT, "the format is raised")
     assert restore_into(mixed, backup).json["tokens"] == {"ann": "restored"}
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda world, ann, _backup: edit(world, "bob", headers=ann, read_only=True),
+        lambda world, ann, backup: restore(world, backup, headers=NDJSON | ann),
+    ],
+    ids=["edit", "restore"],
+)
+def test_a_revocation_right_behind_her_change_does_not_deny_that_change(world, monkeypatch, change):
+    ann = new_token(world, "ann", admin=True)
+    new_token(world, "bob")
+    backup = download(world, headers=BEARER)
+
+    async def revoke_meanwhile(node, timeout_s):
+        if node.store.revision > before:
+            await node.propose(RevokeToken("ann"), timeout_s)
+            await deferLater(world.servers[node.node_id].application.reactor, 0.1)
+        await confirmed(node, timeout_s)
+
+    for module in ("token_changes", "backup"):
+        monkeypatch.setattr(f"minicloud.web.routes.{module}.confirmed", revoke_meanwhile)
+    before = world.revision()
+    assert (change(world, ann, backup).code, rights(world, ann)) == (200, 401)
