@@ -10,7 +10,7 @@ from math import inf
 from typing import Any
 
 from minicloud.audit.log import AuditLog
-from minicloud.http.messages import Request
+from minicloud.http.messages import CLIENT_GONE, Request
 from minicloud.http.server import Server
 from minicloud.node.node import Node
 from minicloud.web.forwarding.relay import is_forwarded
@@ -54,7 +54,8 @@ class AccessLog:
         """Write the lines for a response. Those of a forwarded request are the follower's job."""
         if not isinstance(request, KvRequest):
             return
-        if status < 300:
+        # A copy may have read its source although its client never learns that.
+        if status < 300 or (request.is_submitted and status in (CLIENT_GONE, 504)):
             if request.shown and request.method != b"HEAD" and not is_forwarded(request, self._access):
                 for keys in request.shown:
                     self._add(request, "read", "", keys)

@@ -6,13 +6,15 @@ from base64 import b64encode
 from hashlib import sha256
 
 import pytest
+from twisted.internet.defer import fail
 
+from minicloud.node.errors import ProposalUnresolved
 from minicloud.web import accesses
 from minicloud.web.routing import RouteTable
 from tests.sim.stage import elect, world_of
 from tests.support.audit_files import lines_in
 from tests.support.download import Download
-from tests.support.world import RealWorld, new_cluster
+from tests.support.world import RealWorld, hold_entries, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token, rotate
 
 KEY = "shop/password"
@@ -189,6 +191,24 @@ def test_a_search_text_and_a_mistyped_parameter_stay_out(world, bob):
         refused("bob", "GET /kv"),
         refused("bob", "GET /v1/kv/{key}", key="k…"),
     ]
+
+
+def test_a_search_text_stays_out_if_the_node_must_catch_up_to_check_the_token():
+    world = new_world(auth_reads=False)
+    at = world.revision()
+    lag = hold_entries(world)
+    headers = new_token(world, "bob") | {"Minicloud-Prefix": SOUGHT}
+    connection = world.connect("follower")
+    connection.request("GET", f"/kv?prefix_in_header&at={at}", headers)
+    lag.end()
+    assert connection.response().code == 200
+    assert lines(world) == [read("bob", prefix="")]
+
+
+def test_the_source_of_a_copy_is_named_if_the_outcome_is_unknown(world, bob, monkeypatch):
+    monkeypatch.setattr(world.node(), "propose", lambda *_arguments: fail(ProposalUnresolved()))
+    assert world.ask("POST", f"/copy?source={KEY}&target=shop/copy", bob).code == 504
+    assert lines(world, "leader") == [read("bob", key=KEY)]
 
 
 def test_a_line_is_written_once_an_hour_also_for_a_watch_that_stays_open(world, bob, monkeypatch):
