@@ -1,4 +1,4 @@
-"""The checks and the question with which ``delete``, ``forget`` and ``history-rule`` begin."""
+"""The checks with which ``delete``, ``forget`` and ``history-rule`` begin."""
 
 from __future__ import annotations
 
@@ -15,13 +15,6 @@ from minicloud.common.prefixes import is_open_ended, neighbour_problem
 def can_ask() -> bool:
     """Return whether a person would see a question, and could answer it. A script is not asked."""
     return output.is_interactive() and output.messages_reach_terminal()
-
-
-def agrees(ctl: Invocation, question: str) -> bool:
-    if ctl.confirm(question):
-        return True
-    output.write_message("Nothing was changed.")
-    return False
 
 
 def check_neighbours(ctl: Invocation, prefix: str) -> None:
