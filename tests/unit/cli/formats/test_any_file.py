@@ -10,7 +10,8 @@ import pytest
 from minicloud.cli.commands.transfers import IMPORT_FORMATS
 from minicloud.cli.formats.import_files import KeyFile, Purpose
 from minicloud.cli.formats.prepared_imports import PreparedImport
-from minicloud.cli.formats.settings_files import Setting, dump
+from minicloud.cli.formats.settings_files import dump
+from minicloud.cli.settings.names import Variable
 from minicloud.common.keys import key_problem
 from minicloud.parsing.entries import ImportedKey
 from minicloud.parsing.text import BadInput, TextFile
@@ -61,7 +62,7 @@ def read(content: bytes, form: str) -> dict[str, bytes]:
 
 
 def export(form: str, folder: dict[str, bytes]) -> bytes:
-    return dump(form, [Setting(name=name, key=name, value=value) for name, value in folder.items()])
+    return dump(form, [Variable(name=name, key=name, value=value) for name, value in folder.items()])
 
 
 def prepare_in_all_formats(text: str, name: str, purpose: Purpose) -> None:

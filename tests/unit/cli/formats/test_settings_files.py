@@ -16,7 +16,8 @@ from dotenv import dotenv_values
 from ruamel.yaml import YAML
 
 from minicloud.cli.formats.import_files import KeyFile, Purpose
-from minicloud.cli.formats.settings_files import Setting, dump, warnings
+from minicloud.cli.formats.settings_files import dump, warnings
+from minicloud.cli.settings.names import Variable
 from minicloud.parsing.text import BadInput, TextFile
 from tests.support.scripted_servers import Network, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
@@ -32,8 +33,8 @@ def random_text(random: Random, pieces: list[str]) -> str:
     return "".join(random.choices(pieces, k=random.randint(0, 4)))
 
 
-def settings(values: dict[str, bytes]) -> list[Setting]:
-    return [Setting(name=name, key=name, value=value) for name, value in values.items()]
+def settings(values: dict[str, bytes]) -> list[Variable]:
+    return [Variable(name=name, key=name, value=value) for name, value in values.items()]
 
 
 def as_apply_reads(content: bytes) -> dict[str, bytes]:
