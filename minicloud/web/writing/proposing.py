@@ -12,18 +12,13 @@ from twisted.python.failure import Failure
 
 from minicloud.http.messages import UNCANCELLABLE, Response, Result
 from minicloud.http.problems import Code
-from minicloud.kv.commands import Fence, RenewLease, RetryableCommand
+from minicloud.kv.commands import Command, Fence, RenewLease, RetryableCommand
 from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, NotLeader
+from minicloud.node.writes.preconditions import LeaderPrecondition
 from minicloud.web.middleware.idempotency import only_once
-from minicloud.web.options import (
-    KEY,
-    REVISION,
-    LeaderOptions,
-    OptionKind,
-    matching,
-    option,
-)
+from minicloud.web.options import KEY, REVISION, ClusterOptions, LeaderOptions, OptionKind, matching, option
+from minicloud.web.problems import rejected
 from minicloud.web.reading import confirmed
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
@@ -32,6 +27,7 @@ from minicloud.web.writing.attributions import attribution_of
 from minicloud.web.writing.renewals import forward_renewal
 
 _Command = TypeVar("_Command", bound=RetryableCommand | RenewLease)
+_Outcome = TypeVar("_Outcome", bound=Outcome)
 _Request = TypeVar("_Request", bound=KvRequest[Any])
 _Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
 
@@ -95,6 +91,23 @@ async def catch_up_as_leader(site: Site, timeout_s: float) -> None:
     # ago. Carrying it out now could overwrite newer writes, so ``check_age`` raises in that case.
     site.node.check_age()
     await confirmed(site.node, timeout_s)
+
+
+async def commit(
+    site: Site,
+    request: KvRequest[ClusterOptions],
+    command: Command,
+    expected: type[_Outcome],
+    precondition: LeaderPrecondition | None = None,
+) -> _Outcome:
+    """Propose a command in the name of the request's author, and wait for its outcome.
+
+    Raises Problem if the outcome is not of the ``expected`` type.
+    """
+    outcome = await site.node.propose(command, request.options.timeout_s, attribution_of(site, request), precondition)
+    if not isinstance(outcome, expected):
+        raise rejected(outcome)
+    return outcome
 
 
 def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, respond: _Respond[_Command]) -> Result:
