@@ -26,7 +26,6 @@ from minicloud.web.bodies.body_fields import text_of
 from minicloud.web.bodies.json_bodies import decode_json
 from minicloud.web.middleware.idempotency import IDEMPOTENCY_KEY, RememberedSteps
 from minicloud.web.options import TTL
-from minicloud.web.problems import rejected
 from minicloud.web.reading import confirmed
 from minicloud.web.request import KvRequest
 from minicloud.web.routes.tokens import (
@@ -36,19 +35,18 @@ from minicloud.web.routes.tokens import (
     Prefixes,
     TokenDocument,
     TokenOptions,
-    check_has_auth_token,
     document_of,
     issue_secret,
     lifetime_ms,
     name_in_path,
     not_found,
+    token_route,
     with_secret,
 )
-from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.web.tokens.grants import check_new_prefixes, check_prefixes, edited_grant
-from minicloud.web.writing.attributions import NOTE, attribution_of
-from minicloud.web.writing.proposing import catch_up_as_leader, on_leader
+from minicloud.web.writing.attributions import NOTE
+from minicloud.web.writing.proposing import catch_up_as_leader, commit, on_leader
 
 # How long the response to an edit may wait for the followers. It normally waits one round trip.
 _SETTLE_TIMEOUT_S = 0.5
@@ -76,16 +74,14 @@ class RotationBody(msgspec.Struct, forbid_unknown_fields=True):
     """A duration, or ``never``. By default, the token's whole ttl begins again."""
 
 
-@route(
+@token_route(
     "PATCH",
     "/tokens/{name}",
-    Access.WRITER,
     options=GrantOptions,
     headers=(IDEMPOTENCY_KEY, NOTE),
     body=EditBody,
     returns=TokenDocument,
     otherwise=(Code.TOKEN_NOT_FOUND, Code.OPEN_READS, Code.NOT_CAUGHT_UP, Code.READ_TIMEOUT),
-    begin=check_has_auth_token,
 )
 @on_leader
 async def edit_token(site: Site, request: KvRequest[GrantOptions]) -> Response:
@@ -124,16 +120,14 @@ def _check_edit(site: Site, request: KvRequest[GrantOptions], body: EditBody) ->
     check_new_prefixes(added, raw_prefix=request.options.raw_prefix, auth_reads=site.settings.auth_reads)
 
 
-@route(
+@token_route(
     "POST",
     "/tokens/{name}",
-    Access.WRITER,
     options=TokenOptions,
     headers=(NOTE,),
     body=RotationBody,
     returns=NewTokenDocument,
     otherwise=(Code.TOKEN_NOT_FOUND, Code.TOO_MANY, Code.NOT_CAUGHT_UP, Code.READ_TIMEOUT),
-    begin=check_has_auth_token,
 )
 @on_leader
 async def rotate_token(site: Site, request: KvRequest[TokenOptions]) -> Response:
@@ -192,11 +186,7 @@ async def _change(site: Site, request: KvRequest[Any], token: Token, command: Co
     names = (token_timer(token.name),)  # No key has this name.
     node.check_age()
     try:
-        outcome = await node.propose(
-            command, request.options.timeout_s, attribution_of(site, request), LeaderPrecondition(check, names, names)
-        )
+        outcome = await commit(site, request, command, TokenDone, LeaderPrecondition(check, names, names))
     except CheckFailed:
         return False
-    if not isinstance(outcome, TokenDone):
-        raise rejected(outcome)
     return outcome.changed
