@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeAlias
 
+from minicloud.common.authors import CLUSTER
 from minicloud.common.services import SERVICES_PREFIX
 from minicloud.kv import commands
 from minicloud.kv.outcomes import (
@@ -25,8 +26,6 @@ from minicloud.kv.outcomes import (
 from minicloud.kv.records import ExtraRecord, Record, extras_of
 from minicloud.kv.store import Store
 from minicloud.raft.configuration import Configuration, Member, Suffrage
-
-CLUSTER = "(cluster)"  # The author of what the cluster does by itself.
 
 # A line's ``action`` and the fields that follow it. A field ``by`` replaces the entry's author.
 Event: TypeAlias = dict[str, object]

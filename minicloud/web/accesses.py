@@ -10,6 +10,7 @@ from math import inf
 from typing import Any
 
 from minicloud.audit.log import AuditLog
+from minicloud.common.authors import ANONYMOUS
 from minicloud.http.messages import CLIENT_GONE, Request
 from minicloud.http.server import Server
 from minicloud.node.node import Node
@@ -63,7 +64,7 @@ class AccessLog:
             self._add(request, "refused", route_of(request), _refused_keys(request, status))
 
     def _add(self, request: KvRequest[Any], action: str, route: str, keys: KeyOrPrefix | None) -> None:
-        by = self._access.token_name(request) or "(anonymous)"
+        by = self._access.token_name(request) or ANONYMOUS
         source = hash((by, request.address, action))
         line = hash((source, route, keys))
         if line in self._written or (count := self._line_counts[source]) > MAX_LINES:

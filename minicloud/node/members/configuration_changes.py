@@ -8,7 +8,7 @@ from attrs import evolve
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from minicloud.audit.events import CLUSTER
+from minicloud.common.authors import CLUSTER
 from minicloud.kv.history.versions import Attribution
 from minicloud.node.driver import Driver
 from minicloud.node.errors import (

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from minicloud.common.authors import ADMINISTRATOR, ANONYMOUS
 from minicloud.common.limits import MAX_NOTE_CHARACTERS
 from minicloud.http.problems import Code
 from minicloud.kv.history.versions import UNATTRIBUTED, Attribution
@@ -34,15 +35,14 @@ NOTE = Header(
     (),
 )
 
-# These names cannot collide with a token's name, which never contains parentheses.
-_ADMINISTRATOR = Attribution("(admin)")
-_ANONYMOUS = Attribution("(anonymous)")
+_ADMINISTRATOR = Attribution(ADMINISTRATOR)
+_ANONYMOUS = Attribution(ANONYMOUS)
 
-_AUTHOR_PATTERN = r"[A-Za-z0-9._-]{1,64}|\(admin\)|\(anonymous\)"
+_AUTHOR_PATTERN = "|".join(["[A-Za-z0-9._-]{1,64}", re.escape(ADMINISTRATOR), re.escape(ANONYMOUS)])
 
 # The type of a query parameter that names an author.
 AUTHOR = OptionKind(
-    "the name of a token, (admin) or (anonymous)",
+    f"the name of a token, {ADMINISTRATOR} or {ANONYMOUS}",
     lambda text: text if re.fullmatch(_AUTHOR_PATTERN, text) else None,
     matching(_AUTHOR_PATTERN, examples=["deploy"]),
 )
