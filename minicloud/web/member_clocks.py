@@ -96,7 +96,7 @@ class MemberClocks:
         return offsets_s
 
     def _is_majority(self, clocks: int) -> bool:
-        return 2 * clocks > len(self._node.raft.configuration.members)
+        return 2 * clocks > len(self._node.members())
 
 
 def _is_close(offset_s: float) -> bool:
