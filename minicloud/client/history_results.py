@@ -29,7 +29,7 @@ class KeyVersion:
     ``expiring`` means that the key got a ttl or a lease. The history does not keep such values.
     """
     value: bytes | None
-    """The new value. None unless ``kind`` is ``put``."""
+    """The new value. None unless ``kind`` is ``put``, and with ``keys_only``."""
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
     previous_kind: Literal["put", "absent", "unknown"] | None = None

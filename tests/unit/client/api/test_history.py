@@ -74,6 +74,8 @@ def test_an_import_is_taken_back_as_far_as_that_is_possible(network, real):
     assert (done.deleted, done.left_out, done.left_out_count, done.revisions) == (1, in_the_way, 1, (done.revision,))
     newest = network.result(real.history_page("app/b", by="(anonymous)", previous=True)).versions[0]
     assert (newest.value, newest.previous_kind, newest.previous_value) == (b"mine", "put", b"2")
+    bare = network.result(real.history_page("app/b", keys_only=True)).versions[0]
+    assert (bare.kind, bare.value, bare.by) == ("put", None, "(anonymous)")
 
 
 @pytest.mark.thorough
