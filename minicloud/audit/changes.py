@@ -9,6 +9,7 @@ entries only as a snapshot, it writes a gap.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import lru_cache
 
 from msgspec.json import encode
 from twisted.logger import Logger
@@ -44,7 +45,8 @@ class ChangeLog:
             self._earlier = audit.position
         self._lines: list[bytes] = []
         self._first_revision = 1  # of the entries since the last flush
-        self._stamp: tuple[int, str | None, str] | None = None  # the time, author and note in the template
+        self._stamp: tuple[int, str | None, str] | None = None  # The next two are made from it.
+        self._time = b""
         self._template = b""
         index = store.applied_index
         self.follow(store, log.term_at(index) or 0, log.configuration_at(index)[1])
@@ -135,21 +137,23 @@ class ChangeLog:
     def _add_keys(self, store: Store, touched: list[Touch]) -> None:
         """Nearly every write gets here, so this fills in a template instead of encoding a dict."""
         if (stamp := store.history.last_stamp) != self._stamp:
-            self._stamp = stamp
-            self._template = _template(*stamp)
+            self._stamp = time_ms, by, note = stamp
+            self._time = encode(time_text(time_ms))
+            self._template = _template(by, note)
         for key, old, new in touched:
             if type(new) is Record and not new.ttl_ms and (old is None or old.value != new.value):  # the common case
-                self._lines.append(self._template % (new.revision, b"put", encode(key), b""))
+                self._lines.append(self._template % (new.revision, self._time, b"put", encode(key), b""))
             elif is_change(key, old, new):
                 action = b"delete" if new is None else b"put"
-                self._lines.append(self._template % (store.revision, action, encode(key), _end_of(new)))
+                self._lines.append(self._template % (store.revision, self._time, action, encode(key), _end_of(new)))
 
 
-def _template(time_ms: int, by: str | None, note: str) -> bytes:
-    """Return the line of a key. It lacks the revision, the action, the key and further fields."""
-    head = encode({"time": time_text(time_ms), "by": by})[1:-1].replace(b"%", b"%%")
-    tail = b',"note":' + encode(note).replace(b"%", b"%%") if note else b""
-    return b'{"revision":%d,' + head + b',"action":"%b","key":%b%b' + tail + b"}\n"
+@lru_cache(maxsize=256)
+def _template(by: str | None, note: str) -> bytes:
+    """Return the line of a key, without its revision, time, action, key and further fields."""
+    author, text = (encode(each).replace(b"%", b"%%") for each in (by, note))
+    tail = b',"note":' + text if note else b""
+    return b'{"revision":%d,"time":%b,"by":' + author + b',"action":"%b","key":%b%b' + tail + b"}\n"
 
 
 def _end_of(record: Record | None) -> bytes:
