@@ -167,7 +167,7 @@ class RealWorld(HttpWorld):
     def __init__(self, cluster, **options):
         self.cluster = cluster
         leader = leader_of(cluster).node_id
-        self.roles = dict(zip(ROLES, [leader, *others(cluster, leader)], strict=True))
+        self.roles = dict(zip(ROLES, [leader, *others(cluster, leader)], strict=False))
         self._configuration_index = leader_of(cluster).node.status().configuration_index
         nodes = {process.node_id: process.node for process in cluster.up}
         http_addrs = {process.node_id: process.machine.http_addr for process in cluster.up}

@@ -167,9 +167,20 @@ class TokenUses:
                     self.recent.add(request.token.create_revision)
         if self.recent:
             await self._clock.compare()
-            self._merge(dict.fromkeys(self.recent, self._clock.now_ms()))
+            now_ms = self._clock.now_ms()
+            self._merge(dict.fromkeys(self.recent - self._not_to_move_back(now_ms), now_ms))
             self.recent.clear()
         self._forget_outdated()
+
+    def _not_to_move_back(self, now_ms: int) -> set[int]:
+        """Return the used tokens for which a lone node's clock counts as slow.
+
+        No other clock can confirm this one, and no token is used before it was created.
+        """
+        if len(self._node.raft.configuration.members) > 1:
+            return set()
+        tokens = self._node.store.tokens
+        return {token.create_revision for token in tokens if now_ms < token.created_ms <= self.last_ms(token)}
 
     def _forget_outdated(self) -> None:
         """Forget the uses of removed tokens, and each use before a saved one.

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from minicloud.web.member_clocks import BRIEF_TIMEOUT_S, MAX_DATE_LAG_S
 from minicloud.web.tokens.uses import SAVE_PAUSE_S, TICK_S
 from tests.sim.formats import world_in_upgrade
-from tests.sim.stage import elect
+from tests.sim.stage import elect, world_of
 from tests.support.world import ROLES, RealWorld, new_cluster
 from tests.unit.web.backups import NDJSON, download, restore
 from tests.unit.web.credentials import BEARER, TOKEN, listed, new_token, record_uses, rotate
@@ -195,6 +195,29 @@ def test_slow_clocks_alone_do_not_bring_back_an_earlier_use(world):
     used_s = use(world, app, "follower")
     move_clocks(world, -YEAR_S // 2)
     assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, about(used_s))
+
+
+@pytest.mark.parametrize(
+    ("offsets_s", "counts"),
+    [
+        pytest.param((0, 0, -YEAR_S), 0, id="slow at the second use"),
+        pytest.param((0, YEAR_S, 0), 1, id="fast at the first use"),
+        pytest.param((YEAR_S, 0, 0), 1, id="fast at the creation"),
+    ],
+)
+def test_a_lone_node_moves_a_use_back_but_not_before_the_tokens_creation(offsets_s, counts):
+    cluster = world_of(voters=1)
+    elect(cluster)
+    world = guarded(cluster)
+    machine = cluster.machines[world.id_of("leader")]
+    machine.wall_offset_s = offsets_s[0]
+    app = new_token(world, "app")
+    uses_s = []
+    for offset_s in offsets_s[1:]:
+        machine.wall_offset_s = offset_s
+        uses_s.append(use(world, app, "leader"))
+    assert datetime.fromisoformat(listed(world)["app"]["last_used"]).timestamp() == about(uses_s[counts])
+    assert world.node().store.tokens.get("app").used_ms / 1000 == pytest.approx(uses_s[counts], abs=HOUR_S)
 
 
 def test_during_an_upgrade_a_saved_use_gives_way_only_in_the_list(monkeypatch):
