@@ -177,7 +177,7 @@ class TokenUses:
 
         No other clock can confirm this one, and no token is used before it was created.
         """
-        if len(self._node.raft.configuration.members) > 1:
+        if len(self._node.committed_configuration.members) > 1:
             return set()
         tokens = self._node.store.tokens
         return {token.create_revision for token in tokens if now_ms < token.created_ms <= self.last_ms(token)}
