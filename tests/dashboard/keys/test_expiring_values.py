@@ -99,7 +99,7 @@ async def test_changes_does_not_call_a_key_new_that_had_a_ttl(browser: Browser, 
     await keys.page.evaluate("location.hash = '#recent/prefix=timed%2F'")
     await keys.page.until_text("recent-log", "written; had no permanent value")
     await keys.page.click(f"undo-{revision}")
-    await keys.page.until_text("question-changes", "is deleted; had no permanent value")
+    await keys.page.until_text("question-changes", "is deleted; had no permanent value before")
 
 
 @pytest.mark.always
