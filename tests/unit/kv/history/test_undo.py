@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.kv.commands import Acquire, CompactHistory, Delete, DeletePrefix, Put, PutMany, Rewrite, SetRule
+from minicloud.kv.commands import Acquire, CompactHistory, Delete, DeletePrefix, Edit, Put, PutMany, Rewrite, SetRule
 from minicloud.kv.history import plans, reads, undo
 from minicloud.kv.history.plans import LeftOut
 from minicloud.kv.history.revision_keys import keys_of_revisions
@@ -35,6 +35,22 @@ def undo_by(store, author, since, prefix=""):
 
 
 # One key
+
+
+def test_the_search_for_a_move_skips_the_keys_that_nobody_has_deleted(store, monkeypatch):
+    monkeypatch.setattr(undo, "MAX_SEARCHED", 10)
+    for value in (b"1", b"2"):
+        run(store, PutMany(tuple((f"app/{number}", value, 0) for number in range(100))))
+    assert len(list(undo.move_after(store, "app/7", store.revision - 1))) <= 1
+
+
+@pytest.mark.parametrize("later_writes", range(4))
+def test_a_move_is_found_whatever_happens_to_the_old_name(store, later_writes):
+    at = put(store, "old", "1")
+    moved = run(store, Rewrite((Edit("new", 0, b"1"), Edit("old", at, None)))).revision
+    for command in (Put("old", b"2"), Put("old", b"3", ttl_ms=1000), Delete("old"))[:later_writes]:
+        run(store, command)
+    assert finish(undo.move_after(store, "new", at)) == moved
 
 
 def test_a_key_returns_to_its_last_different_value(store):
