@@ -330,8 +330,9 @@ def test_an_added_node_gets_the_settings_that_all_others_share(init: Init) -> No
     assert (settings.max_value_bytes, settings.election_timeout_ms) == (4 * 2**20, (2000, 3000))
     assert (settings.follower_writes, settings.auth_reads) == ("redirect", None)
     assert (settings.node_id, settings.data_dir.name) == ("node4", "data")
-    assert lines[1:3] == [
-        "prod/node4/node.yaml: has follower_writes, max_value_bytes, election_timeout_ms and auth_reads as on the other nodes.",
+    assert lines[1:4] == [
+        "prod/node4/node.yaml: has follower_writes, max_value_bytes and election_timeout_ms as on the other nodes.",
+        "prod/node4/node.yaml: leaves out auth_reads, as the other nodes do.",
         "Warning: prod/node4/node.yaml differs from another node in data_dir. Check that first.",
     ]
 
