@@ -97,6 +97,22 @@ def test_a_symbolic_link_inside_a_data_folder_is_rejected_and_not_followed(tmp_p
     assert not elsewhere.exists()
 
 
+def test_a_subfolder_that_may_be_listed_but_not_entered_does_not_stop_a_start(tmp_path, monkeypatch):
+    """``chmod -R 600 data/audit`` has that effect, except on root."""
+    (tmp_path / "audit").mkdir()
+    (tmp_path / "audit/changes.jsonl").touch()
+    lstat = Path.lstat
+
+    def refuse_in_audit(path):
+        if path.parent.name == "audit":
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return lstat(path)
+
+    monkeypatch.setattr(Path, "lstat", refuse_in_audit)
+    open_storage(RealFiles(tmp_path)).close()
+    assert (tmp_path / "identity.json").is_file()
+
+
 def test_the_data_folder_itself_may_be_a_symbolic_link(tmp_path):
     (tmp_path / "disk").mkdir()
     link_or_skip(tmp_path / "data", tmp_path / "disk")
