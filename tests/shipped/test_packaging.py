@@ -1,5 +1,6 @@
 """Installations: the plugin, cloudctl, the dashboard and the configs work from any folder."""
 
+import json
 import os
 import re
 import shutil
@@ -128,6 +129,7 @@ READY += " --cacert prod/client/ca.pem ||"
 READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
 
 STORE_PASSWORD = "/opt/minicloud/bin/cloudctl --client prod/client put password-of-the-shop hunter2\n"
+READ_PASSWORD = "/opt/minicloud/bin/cloudctl --client prod/client get password-of-the-shop > /dev/null\n"
 
 AS_NODE2 = """\
 cp prod/node2/*.pem prod/node2/node.yaml /etc/minicloud
@@ -135,6 +137,11 @@ if {check}then exit 1; fi
 cp prod/node1/*.pem prod/node1/node.yaml /etc/minicloud
 """
 """Runs the check while the machine has the files of another node, so only the data folder is wrong."""
+
+SHOW_AUDIT_LOG = """\
+grep --no-filename password-of-the-shop /var/lib/private/minicloud/audit/*.jsonl | sed 's/^/Audit: /'
+echo "Modes:" $(stat --format %a /var/lib/private/minicloud/audit/*.jsonl)
+"""
 
 FIND_PASSWORD = """\
 folders=$(find /etc/minicloud* /var/lib/minicloud* /var/lib/private -maxdepth 0 2> /dev/null || true)
@@ -154,17 +161,24 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
     steps = NEW_MACHINE + blocks["systemd"] + READY + STORE_PASSWORD + blocks["systemd-check"]
     steps += AS_NODE2.format(check=blocks["systemd-check"]) + STORE_PASSWORD
-    steps += "systemctl stop minicloud\n" + blocks["systemd-recover"]
+    steps += READ_PASSWORD + "systemctl stop minicloud\n" + blocks["systemd-recover"]
     steps += "cd /srv/source\nsystemctl start minicloud\n" + READY
     steps += FIND_PASSWORD + blocks["systemd-wipe"] + FIND_PASSWORD
+    steps += "cp -r prod/node1 node1\nuserdel minicloud\n" + blocks["systemd"] + READY + STORE_PASSWORD
+    steps += "systemctl stop minicloud\n" + SHOW_AUDIT_LOG
     output = run_with_systemd(steps, tmp_path, folders)
     assert '"ready":true' in output
     assert "/etc/minicloud/node.yaml: the config of node node1 is valid\n" in output
     assert "minicloud: warning" not in output
     assert "belongs to node 'node1', not to 'node2'" in output
+    audit_lines = map(json.loads, re.findall(r"^Audit: (.*)", output, re.MULTILINE))
+    # The second write has kept the value. The last line is from the rebuilt node.
+    assert [line["action"] for line in audit_lines] == ["read", "put", "put"]
+    assert "Modes: 600 600" in output
     before_wipe, after_wipe = re.findall(r"Files with secrets:(.*)", output)
     assert "/var/lib/private/minicloud/" in before_wipe and "/etc/minicloud/token" in before_wipe
-    assert after_wipe.strip() == ""
+    audit_files = [f"/var/lib/private/minicloud/audit/{name}.jsonl" for name in ("access", "changes")]
+    assert sorted(after_wipe.split()) == audit_files, "they name the key"
     assert "Nothing to do: node1 is the only voter" in output
 
 
@@ -207,6 +221,7 @@ def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source
     steps = NEW_MACHINE + WITH_REPOSITORY + blocks["systemd"] + READY
     # A single node switches to the newest format at once, so the last release needs an empty data folder.
     steps += "systemctl stop minicloud\nsystemctl clean --what state minicloud\n"
+    steps += "sed -i /^audit_dir:/d /etc/minicloud/node.yaml\n"  # The last release does not know it.
     steps += f"COMMIT={RELEASES[LAST_RELEASE]}\n" + blocks["systemd-upgrade"] + READY + STORE_PASSWORD + SHOW_STATE
     steps += "COMMIT=newest\n" + blocks["systemd-upgrade"] + READY + SHOW_STATE
     output = run_with_systemd(steps, tmp_path, folders | {"repository": repository})
