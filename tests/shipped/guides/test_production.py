@@ -130,12 +130,15 @@ def start_last_release_and_upgrade(operator: ProductionOperator) -> None:
         unpack(release, operator.terminal.folder / "last-release")
     except NoHistory as error:
         pytest.skip(str(error))
-    operator.copy_as_told(operator.follow("init prod --node"))
+    printed = operator.follow("init prod --node")
+    operator.copy_as_told(printed)
+    operator.run("sed -i /^audit_dir:/d 10.0.0.?/node.yaml")  # The last release does not know it.
     operator.start(*FIRST_HOSTS, variables='PYTHONPATH="$PWD/last-release"')
     operator.run('export MINICLOUD_CLIENT="$PWD/prod/client"')
     operator.wait_for(FIRST_HOSTS)
     assert f'"version":"{release}.' in operator.run(f"curl -sS {CURL_OPTIONS} https://10.0.0.1:9001/raft/status")
     operator.applications.install()
+    operator.copy_as_told(printed)
     operator.restart_one_at_a_time(FIRST_HOSTS)
     operator.applications.check("upgraded")
 
