@@ -26,6 +26,7 @@ from tests.shipped.containers.cloudctl import find_cloudctl
 from tests.shipped.containers.engine import Engine, find_engine
 from tests.shipped.containers.image import check_build_context, check_image
 from tests.shipped.containers.lifecycle import (
+    check_audit_log,
     check_auth_reads,
     check_confinement,
     check_data_survives,
@@ -76,6 +77,7 @@ def run_checks(engine: Engine) -> None:
     check_failover(engine, found, cloudctl)
     check_restarts(engine, found)
     check_data_survives(engine, cloudctl)
+    check_audit_log(engine)
     check_restart_policy(engine)
     check_down_deletes(engine)
     check_application(engine)

@@ -17,6 +17,7 @@ RESTART_TIMEOUT_S = 30.0
 """Timeout until a node has ended, and again until the engine has restarted it. Engines wait a moment before a restart."""
 
 TOKEN = "a-token-of-the-container-check"
+AUDIT_DIR = "/data/audit"
 
 
 def up(engine: Engine) -> dict[str, str]:
@@ -134,11 +135,11 @@ def check_restarts(engine: Engine, found: Mapping[str, str]) -> None:
 
 
 def check_data_survives(engine: Engine, cloudctl: Cloudctl | None) -> None:
-    say("down, and up with a token")
+    say("down, and up with a token and an audit log")
     cluster_ids = set()
     engine.compose("down")
     check("down removes the containers", engine.ids() == [])
-    engine.set(AUTH_TOKEN=TOKEN)
+    engine.set(AUTH_TOKEN=TOKEN, MINICLOUD_AUDIT_DIR=AUDIT_DIR)
     up(engine)
     for node in PORTS:
         check(f"{node} still has the data", (response := get(node, "durable")).body == b"before", response)
@@ -154,6 +155,21 @@ def check_data_survives(engine: Engine, cloudctl: Cloudctl | None) -> None:
     check("a read needs no token", (response := get("node2", "protected")).body == b"node3", response)
     if cloudctl is not None:
         cloudctl.check_token(TOKEN)
+
+
+def check_audit_log(engine: Engine) -> None:
+    """Look for the requests of ``check_data_survives``."""
+    say("audit log")
+    found = engine.containers()
+
+    def count(node: str, file: str, text: str) -> int:
+        return engine.execute(found[node], "cat", f"{AUDIT_DIR}/{file}").stdout.count(text)
+
+    write = '"by":"(admin)","action":"put","key":"protected"'
+    for node in PORTS:
+        wait_for(f"{node} has the three writes", lambda node=node: count(node, "changes.jsonl", write) >= 3)
+    wait_for("node1 has the refusal", lambda: count("node1", "access.jsonl", '"action":"refused"'))
+    wait_for("node2 has the read", lambda: count("node2", "access.jsonl", '"action":"read","key":"protected"'))
 
 
 def check_auth_reads(engine: Engine) -> None:
