@@ -27,6 +27,7 @@ def make_calls():
     assert kv.add("app/count").value == 1
     kv.delete_prefix("app/")
     kv.status()
+    kv.history_rules()
     assert kv.add("app/count").value == 1
     print("done", flush=True)
 """
