@@ -25,7 +25,9 @@ class Ticker:
         self._call: IDelayedCall | None = None
         self.due_s = 0.0  # When the timer fires.
         self._skipped = 0  # The ticks just before ``due_s`` that have no timer, and are not taken yet.
-        self._quiet_ticks = 0  # How often the timer has fired since the node last had work, or stalled.
+        # How often the timer has fired since the node last had work, or stalled. While it is 0,
+        # ``notice_work`` does nothing, so a frequent caller can save the call.
+        self.quiet_ticks = 0
 
     def start(self, on_tick: Callable[[], None]) -> None:
         """``on_tick`` must call :meth:`advance`."""
@@ -51,7 +53,7 @@ class Ticker:
         """
         ticks = self._skipped + 1
         missed = int((self._reactor.seconds() - self.due_s) / TICK_S)
-        self._quiet_ticks = 0 if missed * TICK_MS >= REST_MS else self._quiet_ticks + 1
+        self.quiet_ticks = 0 if missed * TICK_MS >= REST_MS else self.quiet_ticks + 1
         self._schedule(self.due_s + (1 + missed) * TICK_S)
         return ticks, missed
 
@@ -59,7 +61,7 @@ class Ticker:
         """After a tick, wake up only for the last of the next ticks, unless there was work."""
         rest_ticks = REST_MS // TICK_MS
         skipped = min(most_ticks, rest_ticks) - 1
-        if skipped > 0 and self._quiet_ticks >= rest_ticks and self._call is not None:
+        if skipped > 0 and self.quiet_ticks >= rest_ticks and self._call is not None:
             self._schedule(self.due_s + skipped * TICK_S, skipped)
 
     def notice_work(self) -> None:
@@ -68,7 +70,7 @@ class Ticker:
         The ticks keep their phase. If all followers counted from the moment at which they lost
         their leader, they would split the vote far more often.
         """
-        self._quiet_ticks = 0
+        self.quiet_ticks = 0
         if self._skipped and (ahead := self._skipped_ahead()):
             self._schedule(self.due_s - ahead * TICK_S, self._skipped - ahead)
 

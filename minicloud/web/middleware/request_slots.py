@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable
 from typing import Any
+from weakref import WeakValueDictionary
 
+from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
 from minicloud.common.throttle import Throttle
@@ -36,6 +38,12 @@ class RequestSlots:
         lasting = Slots(of_one_address, f"streams and waits from your address are open {here}", owner, per_address=True)
         self.lasting = lasting  # The limit on all streams and waits of one client address together.
         self.exports = QueuedSlots(MAX_EXPORTS, f"clients read many keys {here}", owner, reactor, EXPORT_PATIENCE_S)
+        # Transactions build their long responses one at a time, because each response may need 48
+        # MiB.
+        self.long_results = DeferredLock()
+        # One lock for each ``Idempotency-Key`` of a running ``POST /undo`` or ``POST /apply``. The
+        # lock keeps a request and its retries from proposing commands at the same time.
+        self.step_locks: WeakValueDictionary[str, DeferredLock] = WeakValueDictionary()
         self.imports = Slots(MAX_IMPORTS, f"imports are in progress {here}", owner)
         self.large_applies = Slots(MAX_LARGE_APPLIES, "large applies or copies are in progress; try again.", owner)
         self.large_forgets = Slots(MAX_LARGE_FORGETS, "requests forget many keys at the moment; try again.", owner)
