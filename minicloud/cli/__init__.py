@@ -21,5 +21,6 @@ service one at a time when those variables change, and rolls a bad change back. 
 the retries of both.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage
-errors appear at once. ``startup`` speeds up the remaining imports.
+errors appear at once. So is the client: a name such as ``minicloud.ClientError`` imports it on
+first use. ``startup`` speeds up the remaining imports.
 """

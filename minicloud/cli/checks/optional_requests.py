@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
+import minicloud
 from minicloud.cli.checks.history_rules import WARNING_TIMEOUT_S
 from minicloud.cli.invocation import Invocation
 from minicloud.cli.reactor_thread import Task, now, until
-
-if TYPE_CHECKING:
-    from minicloud.client import TwistedClient
 
 _Result = TypeVar("_Result")
 
@@ -24,7 +22,7 @@ def hint_timeout_s(ctl: Invocation) -> float:
     return min(ctl.time_left_s(), WARNING_TIMEOUT_S)
 
 
-def hint_client(ctl: Invocation) -> TwistedClient:
+def hint_client(ctl: Invocation) -> minicloud.TwistedClient:
     return ctl.client.with_timeout(hint_timeout_s(ctl))
 
 
@@ -39,13 +37,11 @@ class OptionalRequests:
 
     def result(self, call: Awaitable[_Result]) -> _Result | None:
         """Return the result of a client's call, or None if it fails or the time is up."""
-        from minicloud.client import ClientError
-
         task = Task(call, begins_now=now() < self._deadline)
         try:
             until(task.is_done, self._deadline - now())
             return task.result() if task.is_done() else None
-        except ClientError:
+        except minicloud.ClientError:
             return None
         finally:
             task.cancel()

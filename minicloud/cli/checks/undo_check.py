@@ -8,8 +8,9 @@ within its limit, and then makes a dry run of the undo. A full history alone is 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+import minicloud
 from minicloud.cli.checks.history_rules import keeps_all_keys, readable_rules, wants_warnings
 from minicloud.cli.checks.optional_requests import OptionalRequests
 from minicloud.cli.display.output import named_keys, write_message
@@ -18,9 +19,6 @@ from minicloud.cli.invocation import Invocation
 from minicloud.cli.reactor_thread import sleep
 from minicloud.common.revision_lists import MAX_REVISIONS
 from minicloud.common.text import size
-
-if TYPE_CHECKING:
-    from minicloud.client import RewriteResult
 
 POLL_S = 0.1  # The pause between two looks at a history that is still shrinking.
 
@@ -105,7 +103,7 @@ def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
     return usage
 
 
-def _dry_run(ctl: Invocation, revisions: Sequence[int]) -> RewriteResult | None:
+def _dry_run(ctl: Invocation, revisions: Sequence[int]) -> minicloud.RewriteResult | None:
     """Plan the undo, or return None. If several undos are needed, prefer one that lacks values."""
     requests = OptionalRequests(ctl)
     for start in range(0, len(revisions), MAX_REVISIONS):
@@ -116,12 +114,12 @@ def _dry_run(ctl: Invocation, revisions: Sequence[int]) -> RewriteResult | None:
     return undo
 
 
-def _lacks_values(undo: RewriteResult) -> bool:
+def _lacks_values(undo: minicloud.RewriteResult) -> bool:
     """A lost delete leaves no name behind, so it shows only in ``unknown_revisions``."""
     return bool(undo.unknown_revisions) or any(each.reason == "unknown" for each in undo.left_out)
 
 
-def _warn_of_rules(undo: RewriteResult) -> bool:
+def _warn_of_rules(undo: minicloud.RewriteResult) -> bool:
     """Name the overwritten keys that keep no history, and return whether there are any."""
     # With unknown revisions, a dry run also names keys that the change has not touched.
     lost = [] if undo.unknown_revisions else undo.document.get("keys_without_history", [])

@@ -10,17 +10,14 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING
 
 import click
 
+import minicloud
 from minicloud.cli.display.output import named_keys
 from minicloud.cli.reactor_thread import each, wait
 from minicloud.cli.settings.lists import expanded_names
 from minicloud.cli.settings.names import Variable, keys_by_variable
-
-if TYPE_CHECKING:
-    from minicloud.client import Item, TwistedClient
 
 MAX_READ_LISTS = 100  # Seeing whether a key is a list takes a request, for a mere warning.
 
@@ -35,7 +32,7 @@ class TargetFolder:
     listed once, on first use. Therefore, each method can raise ClientError.
     """
 
-    def __init__(self, client: TwistedClient, prefix: str, names: Collection[str]) -> None:
+    def __init__(self, client: minicloud.TwistedClient, prefix: str, names: Collection[str]) -> None:
         self._client = client
         self._prefix = prefix
         self._names = names
@@ -157,14 +154,12 @@ class TargetFolder:
         return {variable: keys for variable, keys in found.items() if variable in wanted}
 
     @cached_property
-    def _similar(self) -> dict[str, Item]:
+    def _similar(self) -> dict[str, minicloud.Item]:
         """The permanent keys that have the stem of a name in the file.
 
         No other key can matter, so no other is kept in memory. Empty if the token may not list the
         folder.
         """
-        from minicloud.client import ErrorResponse
-
         stems = set(map(_stem, self._names))
         found = {}
         try:
@@ -173,7 +168,7 @@ class TargetFolder:
                     is_permanent = item.expires_in_s is None and not item.lease
                     if is_permanent and _stem(item.key.removeprefix(self._prefix)) in stems:
                         found[item.key] = item
-        except ErrorResponse as error:
+        except minicloud.ErrorResponse as error:
             # A token may have the right to the file's keys, but not to the whole folder.
             if error.problem.code != "forbidden":
                 raise
