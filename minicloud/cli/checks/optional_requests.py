@@ -13,17 +13,13 @@ from minicloud.cli.reactor_thread import Task, now, until
 _Result = TypeVar("_Result")
 
 
-def hint_timeout_s(ctl: Invocation) -> float:
+def hint_client(ctl: Invocation) -> minicloud.TwistedClient:
     """A hint's time is part of the command's ``--timeout``.
 
     Use ``OptionalRequests`` instead for a warning of lost data, and after a question or other long
     work, when no time may be left.
     """
-    return min(ctl.time_left_s(), WARNING_TIMEOUT_S)
-
-
-def hint_client(ctl: Invocation) -> minicloud.TwistedClient:
-    return ctl.client.with_timeout(hint_timeout_s(ctl))
+    return ctl.client.with_timeout(min(ctl.time_left_s(), WARNING_TIMEOUT_S))
 
 
 class OptionalRequests:
