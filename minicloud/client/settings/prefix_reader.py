@@ -23,18 +23,17 @@ back.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
 from math import inf
 
 from attrs import define, field, frozen
 
-from minicloud.client import responses
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientError, Compacted, FailedAttempt, Unavailable
 from minicloud.client.results import Item, WatchEvent
 from minicloud.client.session import session_of
-from minicloud.client.streams.resuming import EventBatch, ResumingWatch
+from minicloud.client.streams.resuming import ResumingWatch, events_of
 from minicloud.client.transports.interface import Signal
 
 # The limit on the keys and values of one prefix together. They are meant to become environment
@@ -250,10 +249,3 @@ async def _follow(watch: ResumingWatch, values: Mapping[str, bytes], burst: _Bur
         burst.note_trouble()
         if not isinstance(error, ClientError):
             raise
-
-
-def events_of(batch: EventBatch) -> Iterator[WatchEvent]:
-    """Raises InvalidResponse."""
-    for name, data, event_id in batch.events:
-        if (event := responses.watch_event(batch.stream, name, data, event_id)) is not None:
-            yield event
