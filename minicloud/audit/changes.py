@@ -24,7 +24,7 @@ from minicloud.kv.records import Record, extras_of
 from minicloud.kv.store import Store
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry
-from minicloud.raft.log import RaftLog
+from minicloud.raft.log import MAX_TERM_JUMPS, RaftLog
 from minicloud.storage.identity import is_recovered_from
 
 _log = Logger()
@@ -60,10 +60,21 @@ class ChangeLog:
         last = self._audit.position
         cluster_id = self._cluster_id()
         is_same_cluster = cluster_id == last.cluster_id or is_recovered_from(cluster_id, last.cluster_id)
-        self._first_revision = last.revision + 1 if is_same_cluster else 1
+        self._first_revision = self._first_missing_revision(last, store.applied_index) if is_same_cluster else 1
         if store.revision >= self._first_revision:
             self._lines.append(self._audit.gap_in_changes(self._first_revision, store.revision))
         self.flush(store, term)
+
+    def _first_missing_revision(self, last: Position, snapshot_index: int) -> int:
+        """If all data folders were put back, the file's newest lines are of an erased history.
+
+        Two histories part where their terms jump differently. No revision is below its index.
+        """
+        both = last.term_jumps, tuple(self._raft_log.term_jumps)
+        known_from = max((jumps[0][0] for jumps in both if len(jumps) == MAX_TERM_JUMPS), default=0)
+        known_to = min(last.index, snapshot_index)
+        differing = [index for index, _ in set(both[0]) ^ set(both[1]) if known_from <= index <= known_to]
+        return min(differing, default=last.revision + 1)
 
     def flush(self, store: Store, term: int) -> None:
         """Hand the new lines to the audit log. The store's last entry has that term."""
@@ -72,7 +83,9 @@ class ChangeLog:
         revision = store.revision
         if store.applied_index and not self._is_written(store.applied_index):
             self._earlier = None
-            position = Position(self._cluster_id(), store.applied_index, term, revision)
+            position = Position(
+                self._cluster_id(), store.applied_index, term, revision, tuple(self._raft_log.term_jumps)
+            )
             self._audit.add_changes(b"".join(self._lines), self._first_revision, position)
             self._lines.clear()
         self._first_revision = revision + 1

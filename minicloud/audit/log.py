@@ -48,6 +48,7 @@ class Position(msgspec.Struct, frozen=True, gc=False):
     index: int = 0
     term: int = 0
     revision: int = 0
+    term_jumps: tuple[tuple[int, int], ...] = ()  # See ``RaftLog.term_jumps``.
 
 
 def line_of(fields: Mapping[str, object]) -> bytes:

@@ -93,9 +93,6 @@ class SimAudit:
                 self._lines.add((line["revision"], line.get("key") or line.get("token") or line.get("member") or ""))
         self._read_bytes = len(content)
         model = process.world.invariants.expected_store.model
-        if process.disk.was_of_branch and process.raft.snapshot is not None:
-            # A snapshot does not tell the node that its lines for those revisions are of an erased history.
-            self._checked_index = max(self._checked_index, process.raft.snapshot.index)
         last_index = min(process.node.store.applied_index, model.applied_index)
         for index in range(self._checked_index + 1, last_index + 1):
             revision = model.revisions[index]

@@ -15,8 +15,6 @@ class Disk:
         self.files = MemoryFiles()
         self.audit_files = MemoryFiles()
         """The folder of the audit log. See ``tests.sim.audit``."""
-        self.was_of_branch = False
-        """Whether that log may have lines of another history."""
         self.on_slow: Callable[[float], None] = lambda seconds: None
         """Called with the time that the process waits for the disk."""
         self.on_crash: Callable[[], None] = lambda: None
@@ -40,7 +38,7 @@ class Disk:
         disk = cls()
         disk.restored(files.clone())
         disk.heal()
-        disk.is_of_branch = disk.was_of_branch = True
+        disk.is_of_branch = True
         return disk
 
     def crash_after(self, operations: int) -> None:

@@ -14,7 +14,7 @@ from minicloud.kv.store import Store
 from minicloud.node.applying import apply_entry
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import Entry, EntryKind
-from minicloud.raft.log import RaftLog
+from minicloud.raft.log import MAX_TERM_JUMPS, RaftLog
 from minicloud.wire.handshake import FORMAT
 from tests.support.audit_files import lines_in
 from tests.support.memory_files import MemoryFiles
@@ -188,6 +188,35 @@ def test_an_entry_that_replaces_a_written_one_gets_its_line():
     assert second.apply(c.Put("kept", b"1")) == []
     log.truncate_from(2)
     assert [line["key"] for line in second.apply(c.Put("new", b"1"))] == ["new"]
+
+
+@pytest.mark.parametrize(
+    ("written", "of_snapshot", "first_missing"),
+    [
+        ([(3, 50)], [(3, 50)], 6),
+        ([(3, 50)], [(3, 50), (7, 90)], 6),
+        ([], [(4, 90)], 4),
+        ([(3, 90)], [(3, 50)], 3),
+        ([(2, 50)], [(4, 40)], 2),
+        ([(2, 50)], [(index, 50 * index) for index in range(6, 6 + MAX_TERM_JUMPS)], 6),
+    ],
+    ids=["same history", "later restart", "put back", "with slow clocks", "to another point", "forgotten jump"],
+)
+def test_the_gap_of_a_snapshot_includes_the_revisions_of_an_erased_history(written, of_snapshot, first_missing):
+    log = RaftLog(None, ())
+    log.term_jumps.extend(written)
+    applier = Applier(log=log)
+    for number in range(5):
+        applier.apply(c.Put("k", b"%d" % number))
+    log.term_jumps.clear()
+    log.term_jumps.extend(of_snapshot)
+    received = Store()
+    for index in range(1, 21):
+        apply_entry(received, Entry(1, index, kind=EntryKind.NO_OP))
+    applier.change_log.follow(received, 1, Configuration())
+    applier.audit.write_queued()
+    gap = lines_in(applier.files)[-1]
+    assert (gap["action"], gap["from"], gap["to"]) == ("gap", first_missing, 20)
 
 
 def test_the_ordinary_log_has_neither_keys_nor_notes():
