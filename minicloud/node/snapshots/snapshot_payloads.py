@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from attrs import evolve
+from msgspec.structs import replace
 
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.history.versions import HistoryHead
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import Checkpoint
-from minicloud.kv.views import FrozenView
+from minicloud.kv.views import FrozenView, SavedPart
 from minicloud.storage.errors import Damaged
 from minicloud.storage.storage import Storage
 from minicloud.wire.errors import WireError
 from minicloud.wire.snapshots import (
     SnapshotFooter,
-    SnapshotHistory,
     SnapshotItems,
     SnapshotOthers,
     SnapshotOutcomes,
@@ -90,12 +89,12 @@ class RestoredStore:
             self._others += len(part.others)
         elif isinstance(part, HistoryHead):
             self._builder.history.load(part)
-        elif isinstance(part, SnapshotHistory):
-            self._builder.add_history(part.part)
+        elif isinstance(part, SavedPart):
+            self._builder.add_history(part)
         elif isinstance(part, Checkpoint):
             self._builder.clock.load(part)
         elif isinstance(part, SnapshotFooter):
-            self._footer = evolve(part, revision_offset=0)
+            self._footer = replace(part, revision_offset=0)
             self._builder.offset_revisions(part.revision_offset)
         else:
             raise WireError("snapshot payload: a second header")
