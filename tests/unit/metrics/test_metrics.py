@@ -137,7 +137,7 @@ def test_these_metrics_exist_from_the_start(metrics: Metrics, name: str) -> None
 
 def test_every_event_of_the_node_is_counted(metrics: Metrics) -> None:
     ignoring = asdict(NodeInstruments())
-    for name, callback in asdict(metrics.node_instruments(), filter=lambda field, _: field.name != "audit").items():
+    for name, callback in asdict(metrics.node_instruments, filter=lambda field, _: field.name != "audit").items():
         assert callback is not ignoring[name], f"Metrics.node_instruments does not connect {name}"
 
 
