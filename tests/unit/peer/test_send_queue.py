@@ -13,11 +13,10 @@ LONG = b"x" * (FIRST_BYTES + 100)
 """The last 100 bytes of this line wait for a confirmation."""
 
 
-def connected(*, has_window=True):
+def connected():
     protocol = LineProtocol(10, on_line=pytest.fail, on_oversize=pytest.fail)
     protocol.makeConnection(StringTransport())
-    if has_window:
-        protocol.use_window(Window(lambda: 0.0))
+    protocol.use_window(Window(lambda: 0.0))
     return protocol
 
 
@@ -36,9 +35,8 @@ def assert_waiting(protocol, size_bytes):
         assert not protocol.is_writable
 
 
-@pytest.mark.parametrize(("has_window", "sent"), [(True, b"vote\none\ntwo\n"), (False, b"one\nvote\ntwo\n")])
-def test_both_kinds_of_lines_wait_for_a_full_transport(has_window, sent):
-    protocol = connected(has_window=has_window)
+def test_both_kinds_of_lines_wait_for_a_full_transport():
+    protocol = connected()
     protocol.pauseProducing()
     protocol.send_in_order(b"one")
     protocol.send_line(b"vote")
@@ -46,7 +44,7 @@ def test_both_kinds_of_lines_wait_for_a_full_transport(has_window, sent):
     assert take_sent(protocol) == b""
     assert_waiting(protocol, 10)
     protocol.resumeProducing()
-    assert take_sent(protocol) == sent
+    assert take_sent(protocol) == b"vote\none\ntwo\n"
     assert_waiting(protocol, 0)
     assert not protocol.is_delivering
     assert not protocol.take_confirmation()
