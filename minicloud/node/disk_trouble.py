@@ -26,6 +26,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from minicloud.node.conditions import Conditions, NodeCondition
+from minicloud.node.slices import Guard
 from minicloud.raft.core import Raft
 from minicloud.storage.errors import DiskUnavailable, FolderUnreachable, StorageError
 from minicloud.storage.storage import Storage
@@ -55,13 +56,7 @@ class DiskUser(Protocol):
 
 
 class DiskTrouble:
-    def __init__(
-        self,
-        driver: DiskUser,
-        reactor: IReactorTime,
-        guard: Callable[[Callable[[], None]], None],
-        drain: Callable[[], None],
-    ) -> None:
+    def __init__(self, driver: DiskUser, reactor: IReactorTime, guard: Guard, drain: Callable[[], None]) -> None:
         """``drain`` repeats the work that failed, and calls :meth:`pause` if it fails again."""
         self._driver = driver
         self._conditions = driver.conditions

@@ -27,11 +27,10 @@ from itertools import islice, takewhile
 from typing import TypeAlias
 
 from msgspec import Struct
-from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Command, EarlierSecret, Expire
+from minicloud.kv.commands import EarlierSecret, Expire
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import ExpireDone, Outcome
@@ -41,7 +40,7 @@ from minicloud.kv.store import LEASE_TIMER, SECRET_TIMER, TOKEN_TIMER, Store, se
 from minicloud.kv.tokens import Token
 from minicloud.node.admission import OUTCOME_S
 from minicloud.node.contact import LeaderContact
-from minicloud.node.errors import NodeError
+from minicloud.node.errors import NodeError, Propose
 from minicloud.node.housekeeping.ttl_time import TtlTime
 from minicloud.node.quotas.priority import locked_keys
 from minicloud.raft.core import Raft
@@ -87,13 +86,7 @@ class _Timer(Struct, frozen=True, gc=False):
 
 
 class Expiry:
-    def __init__(
-        self,
-        raft: Raft,
-        contact: LeaderContact,
-        propose: Callable[[Command, float], Deferred[Outcome]],
-        now: Callable[[], float],
-    ) -> None:
+    def __init__(self, raft: Raft, contact: LeaderContact, propose: Propose, now: Callable[[], float]) -> None:
         self._raft = raft
         self._propose = propose
         self._now = now

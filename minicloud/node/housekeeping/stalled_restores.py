@@ -7,15 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Abandon, Command
-from minicloud.kv.outcomes import Outcome
+from minicloud.kv.commands import Abandon
 from minicloud.kv.store import Store
-from minicloud.node.errors import NodeError
+from minicloud.node.errors import NodeError, Propose
 from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
@@ -27,9 +25,7 @@ _log = Logger(namespace="minicloud.node.restores")  # Users' log filters know th
 class StalledRestore:
     """Only the leader abandons a restore."""
 
-    def __init__(
-        self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
-    ) -> None:
+    def __init__(self, raft: Raft, propose: Propose, now: Callable[[], float]) -> None:
         self._raft = raft
         self._propose = propose
         self._now = now
@@ -47,9 +43,5 @@ class StalledRestore:
         elif self._raft.role is Role.LEADER and self._now() - self._since_s > SILENCE_S:
             _log.warn("dropping the {count} keys of an unfinished restore", count=staged.records.count)
             self._seen = None
-            self._propose(Abandon(staged.restore_id), DEFAULT_TIMEOUT_S).addErrback(_is_expected)
-
-
-def _is_expected(failure: Failure) -> None:
-    """Ignore a NodeError: ``tick`` proposes the Abandon again after SILENCE_S."""
-    failure.trap(NodeError)
+            # After a NodeError, a later tick proposes the Abandon again.
+            self._propose(Abandon(staged.restore_id), DEFAULT_TIMEOUT_S).addErrback(Failure.trap, NodeError)

@@ -7,12 +7,12 @@ when the log is damaged, and after a Forget, which is the command that erases ol
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable
 from enum import Enum, auto
 from operator import attrgetter
 
 from minicloud.kv.store import Store
 from minicloud.node.quotas.disk_budget import DiskBudget, snapshot_bytes_of
+from minicloud.node.slices import Guard
 from minicloud.raft.core import Raft
 from minicloud.storage.storage import Storage
 
@@ -44,9 +44,7 @@ class _Phase(Enum):
 class CleanUps:
     """The reasons for a clean-up, and its progress. ``SnapshotTaker`` writes the snapshot."""
 
-    def __init__(
-        self, raft: Raft, storage: Storage, budget: DiskBudget, guard: Callable[[Callable[[], None]], None]
-    ) -> None:
+    def __init__(self, raft: Raft, storage: Storage, budget: DiskBudget, guard: Guard) -> None:
         self._raft = raft
         self._storage = storage
         self._budget = budget

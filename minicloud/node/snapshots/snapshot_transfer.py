@@ -16,7 +16,7 @@ from twisted.logger import Logger
 
 from minicloud.kv.store import Store
 from minicloud.node.gate import Gate
-from minicloud.node.slices import SlicedWork
+from minicloud.node.slices import Guard, SlicedWork
 from minicloud.node.snapshots.snapshot_payloads import RestoredStore
 from minicloud.peer.interface import Network
 from minicloud.raft.entries import SnapshotMeta
@@ -229,12 +229,7 @@ class _IncomingTransfer:
 
 class SnapshotReceiver:
     def __init__(
-        self,
-        reactor: IReactorTime,
-        gate: Gate,
-        storage: Storage,
-        guard: Callable[[Callable[[], None]], None],
-        wake: Callable[[], None],
+        self, reactor: IReactorTime, gate: Gate, storage: Storage, guard: Guard, wake: Callable[[], None]
     ) -> None:
         self._reactor = reactor
         self._raft = gate.raft
