@@ -79,7 +79,7 @@ def snapshot_name_not_synced(patcher: Patcher) -> None:
         older = folder.newest
         path = snapshot_path(header.meta)
         folder._files.rename(temporary_path, path)
-        folder._newest = DurableSnapshot(header, path, size)
+        folder.newest = DurableSnapshot(header, path, size)
         if older is not None and older.path not in folder._readers:
             folder._garbage.add(older.path)
 
