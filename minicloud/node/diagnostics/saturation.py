@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from statistics import median_high
 
 from attrs import frozen
 
@@ -52,7 +53,7 @@ class SaturationMeter:
     def _end_second(self, now_s: float) -> None:
         second = _Second(
             number=self._number,
-            queue_s=_median(self._queue_samples_s),
+            queue_s=median_high(self._queue_samples_s),
             busy_share=(self._meters.busy_s() - self._busy_before_s) / (now_s - self._begun_s),
             commit_s=self._take_commit_s(),
         )
@@ -69,11 +70,6 @@ class SaturationMeter:
         return PaceDocument(
             queue_ms=int(1000 * most_queued[0].queue_s),
             # With the idle seconds before it, a new overload would look like a CPU limit.
-            busy_percent=min(100, round(100 * _median([second.busy_share for second in most_queued]))),
+            busy_percent=min(100, round(100 * median_high([second.busy_share for second in most_queued]))),
             commit_ms=int(1000 * commits_s[-LASTING_SECONDS]),
         )
-
-
-def _median(values: list[float]) -> float:
-    """Return the largest value that half of the values reach."""
-    return sorted(values)[len(values) // 2]

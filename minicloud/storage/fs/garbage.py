@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from contextlib import closing
 
 from minicloud.storage.fs.atomic_files import parent_of
 from minicloud.storage.fs.files import Files
@@ -74,9 +75,6 @@ class Garbage:
         size = self._files.size(path)
         if size <= 2 * SLICE_BYTES:
             return False
-        file = self._files.open_append(path)
-        try:
+        with closing(self._files.open_append(path)) as file:
             file.truncate(size - SLICE_BYTES)
-        finally:
-            file.close()
         return True
