@@ -17,10 +17,14 @@ from minicloud.common.limits import MAX_CLOCK_OFFSET_S
 from minicloud.http.limits import CHECK_INTERVAL_S
 from minicloud.http.outgoing.fetch import MAX_DOCUMENT_BYTES
 from minicloud.http.outgoing.sender import RequestFailed, Sender
+from minicloud.http.problems import Code
+from minicloud.node.errors import NotLeader, where_to_retry
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 
 BRIEF_TIMEOUT_S = 0.25  # How long a request waits for a member's clock, if it can do without.
+
+LEADER_TIMEOUT_S = 2.0  # How long a request waits for the leader's clock, if it needs that clock.
 
 # How long a token's deadline waits for the clocks of a majority. Clients give a node 2 s.
 MAJORITY_TIMEOUT_S = 1.0
@@ -41,6 +45,28 @@ class MemberClocks:
         url = f"{self._scheme}://{member.http_addr}/health"
         response = await self._sender.fetch("GET", url, (), timeout_s=timeout_s, max_bytes=MAX_DOCUMENT_BYTES)
         return parsedate_to_datetime(response.header("Date")).timestamp()
+
+    async def leader_time_ms(self, timeout_s: float) -> int:
+        """Return the leader's Unix time. Raises Problem and NotLeader.
+
+        The leader's clock stamps the writes. An age such as ``10m`` is compared with those stamps,
+        so a follower must not count it on its own clock. But if ``Date`` agrees with this node's
+        time, we use the latter, because it is more precise.
+        """
+        node = self._node
+        leader = node.leader
+        if leader is None:
+            raise NotLeader(None)
+        if leader.node_id == node.node_id:
+            return int(node.wall_s() * 1000)
+        asked_at = self._reactor.seconds()
+        try:
+            earliest_s = await self.date_of(leader, timeout_s)
+        except (RequestFailed, ValueError) as error:
+            detail = f"An age is counted on the leader's clock, which cannot be read ({error})."
+            raise Code.LEADER_UNREACHABLE(f"{detail} Give a revision or a time.", **where_to_retry(leader)) from None
+        latest_s = earliest_s + MAX_DATE_LAG_S + self._reactor.seconds() - asked_at
+        return int(min(max(earliest_s, node.wall_s()), latest_s) * 1000)
 
     async def own_error_s(self, *, prefers_late: bool) -> float:
         """Return how far this node's clock is ahead of the median, or 0 if it is close.
