@@ -23,6 +23,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Sequence
 
+from attrs import define, field
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import deferLater
 
@@ -46,32 +47,25 @@ MAX_REMOVALS = 100  # How many of the latest removals we remember. That is more 
 _REFUSAL = "the only voter of one side has a data folder that lacks the other side's changes of members"
 
 
+@define(eq=False)
 class OnlyVoterCheck:
     """Weighs the claims of other branches. Methods that may suspend the node raise StorageError.
 
     ``on_changed`` is called when a pause begins or ends, and when this check suspends the node.
     """
 
-    def __init__(
-        self,
-        node: Node,
-        foreign_clusters: ForeignClusters,
-        member_client: MemberClient,
-        reactor: IReactorTime,
-        election_timeout_s: float,
-        on_changed: Callable[[], None],
-    ) -> None:
-        self._node = node
-        self._foreign_clusters = foreign_clusters
-        # The removed members that our log has shown since this node started, the oldest first.
-        self._removed: list[PeerIdentity] = []
-        self._member_client = member_client
-        self._reactor = reactor
-        self._proof_s = max(PROOF_S, PROOF_TIMEOUTS * election_timeout_s)
-        self._on_changed = on_changed
-        self._pause_end: IDelayedCall | None = None
-        self._first_claim_s: dict[str, float] = {}  # When each peer made its first claim in this pause.
-        self.pause_reason = ""  # Why the node pauses; empty if it does not.
+    _node: Node
+    _foreign_clusters: ForeignClusters
+    _member_client: MemberClient
+    _reactor: IReactorTime
+    _election_timeout_s: float
+    _on_changed: Callable[[], None]
+    # The removed members that our log has shown since this node started, the oldest first.
+    _removed: list[PeerIdentity] = field(factory=list, init=False)
+    _pause_end: IDelayedCall | None = field(default=None, init=False)
+    # When each peer made its first claim in this pause.
+    _first_claim_s: dict[str, float] = field(factory=dict, init=False)
+    pause_reason: str = field(default="", init=False)  # Why the node pauses; empty if it does not.
 
     @property
     def applies(self) -> bool:
@@ -187,7 +181,8 @@ class OnlyVoterCheck:
         now_s = self._reactor.seconds()
         first_s = self._first_claim_s.setdefault(node_id, now_s)
         finding = f"node {node_id} lists it, and has a quorum without it"
-        if now_s - first_s >= self._proof_s:
+        proof_s = max(PROOF_S, PROOF_TIMEOUTS * self._election_timeout_s)
+        if now_s - first_s >= proof_s:
             self._suspend(finding)
             return
         self.stop()
