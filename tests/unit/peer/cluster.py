@@ -26,7 +26,6 @@ class Notes:
     def __init__(self):
         self.all = []
         self.received = []
-        self.formats = {}
         self.store_limits = {}
         self.cluster_id = "c1"
         self.joins = True
@@ -42,8 +41,7 @@ class Notes:
             raise ProtocolViolation("a test violation")
         self.received.append((sender, message))
 
-    def link_up(self, node_id, instance_id, peer_format):
-        self.formats[node_id] = peer_format
+    def link_up(self, node_id, instance_id):
         self.note("up", node_id, instance_id)
 
     def store_limit_reported(self, node_id, max_store_bytes):
