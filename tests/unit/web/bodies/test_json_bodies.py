@@ -30,7 +30,7 @@ def test_what_is_inside_a_string_does_not_count_wherever_a_piece_ends(texts, pie
     [
         ("/txn", b'{"then":[%b{}]}' % (b"{}," * 60_000), "bad_body"),
         ("/txn", b'{"if":[{"key":"k","value":[%b0]}]}' % (b"0," * 60_000), "bad_body"),
-        ("/apply?prefix=app/&dry_run", b'{"values":{%b"k":1}}' % (b'"k":1,' * 100_010), "too_many"),
+        ("/apply?prefix=app/&dry_run", b'{"values":{%b"k":1}}' % (b'"k":1,' * 200_010), "too_many"),
     ],
     ids=["operations", "inside a value", "keys"],
 )
