@@ -52,7 +52,7 @@ def follow(example, cluster):
 
 @pytest.mark.skipif(sys.platform == "win32" or not shutil.which("bash"), reason="the example needs a POSIX shell")
 def test_the_guide_repairs_a_cluster_whose_minority_was_right(tmp_path):
-    compare, repeat = [each for each in document.examples("docs/rare-cases.md") if each.block.mark == "different-data"]
+    compare, repeat = [each for each in document.examples("docs/operations.md") if each.block.mark == "different-data"]
     with cluster_in(tmp_path, auth_token=TOKEN) as cluster, Client([n.url for n in cluster.up], token=TOKEN) as kv:
         cluster.members["node3"].kill()
         odd = cluster.adopt(with_token(cluster.members["node3"], TOKEN)).start().wait_ready()

@@ -154,7 +154,8 @@ echo "Files with secrets:" $(grep -rlF -e password-of-the-shop -f prod/client/to
 @pytest.mark.systemd
 def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path: Path) -> None:
     in_production = examples("docs/production.md")
-    blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/backups.md")]}
+    later = [*examples("docs/maintenance.md"), *examples("docs/backups.md")]
+    blocks = {found.block.mark: found.block.text for found in [*in_production, *later]}
     init = in_production[0].block.text
     subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
     shutil.copytree(source / "prod/node1", source / "node1")

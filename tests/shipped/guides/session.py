@@ -48,7 +48,7 @@ ELSEWHERE = {
     "systemd-recover": "tests/shipped/test_packaging.py",
     "kubernetes": "tests/shipped/test_kubernetes.py",
     "kubernetes-update": "tests/shipped/test_kubernetes.py",
-    "production": "tests/shipped/guides/test_production.py",
+    "production": "tests/shipped/guides/production_operator.py",
     "passwords": "tests/shipped/guides/test_passwords.py",
     "audit": "tests/shipped/guides/test_audit.py",
     "different-data": "tests/cluster/test_verification.py",

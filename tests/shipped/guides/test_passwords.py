@@ -1,6 +1,7 @@
 """Follows ``docs/passwords.md`` on a cluster from ``init``: through a leak, a total loss and a rebuild.
 
-The backups and the rebuild are those of ``docs/backups.md``, with the real ``age``.
+The backups are those of ``docs/production.md``, with the real ``age``. The leak is that of
+``docs/security.md``, and the rebuild that of ``docs/backups.md``.
 """
 
 import json
@@ -17,6 +18,7 @@ import pytest
 from tests.shipped.guides.answering import answering
 from tests.shipped.guides.example_runner import ExampleRunner
 from tests.shipped.guides.output import plain
+from tests.shipped.guides.production_operator import without_installation
 from tests.support import document
 from tests.support.cluster import NAMES, Cluster, wait_for
 from tests.support.document import Example
@@ -69,7 +71,7 @@ class Administrator(ExampleRunner):
     """The administrator at a terminal. Each machine of the service is a folder."""
 
     def __init__(self, terminal: Terminal) -> None:
-        super().__init__(document.examples(GUIDE))
+        super().__init__([*document.examples(GUIDE), example_with("docs/security.md", "cloudctl forget")])
         self.terminal = terminal
         self.folder = terminal.folder
         terminal.paste('export MINICLOUD_CLIENT="$PWD/prod/client"')
@@ -80,9 +82,10 @@ class Administrator(ExampleRunner):
         assert self.terminal.status == 0, f"{commands}\n{output}"
         return plain(output)
 
-    def follow_production(self, words: str, guide: str = "docs/backups.md") -> str:
+    def follow_production(self, words: str, guide: str = "docs/production.md") -> str:
         """Run an example for a production cluster, with this test's folders in place of the system's."""
         commands = document.cron_commands(example_with(guide, words).block.text)
+        commands = without_installation(commands)
         commands = commands.replace("configs/", f"{TOP}/configs/").replace("/opt/minicloud/bin/", "bin/")
         commands = commands.replace("/var/lib/prometheus/node-exporter/", "")
         return self.run(commands.replace("/var/backups/", "backups/").replace("$(date +%a)", "Mon"))
@@ -117,8 +120,7 @@ def set_up(reader: Administrator) -> None:
     reader.follow("apply shop.yaml --prefix shop/ --yes")
     reader.follow("token create pipeline")
     reader.run("mkdir bin backups")
-    reader.follow_production("token create backup", "docs/production.md")
-    for words in ("age-keygen", "install configs/backup.sh", "0 3 * * *"):
+    for words in ("token create backup", "install configs/backup.sh", "0 3 * * *"):
         reader.follow_production(words)
 
 
@@ -141,7 +143,7 @@ def clean_up_after_a_leak(reader: Administrator) -> None:
 
     data_folders = [reader.folder / "prod" / name / "data" for name in NAMES]
     assert all(files_with(LEAKED, folder) for folder in data_folders), "the search can find a password"
-    assert "other keys" in reader.follow("cloudctl forget")
+    assert "other keys" in reader.follow("cloudctl forget --prefix")
     wait_for(lambda: not files_with(LEAKED, *data_folders), "the nodes have cleared their files", FORGET_LIMIT_S, 1)
     assert "leaked" not in reader.run("cloudctl history --show-secrets --full")
     assert reader.cached_passwords() == {FRESH}
@@ -158,14 +160,14 @@ def lose_all_nodes_and_rebuild(reader: Administrator, cluster: Cluster) -> None:
     assert (list(backup.parent.iterdir()), backup.read_bytes()) == ([backup], good)
     assert not files_with(FRESH, backup.parent)
 
-    reader.follow_production("prod/node1/secret")
+    reader.follow_production("prod/node1/secret", "docs/backups.md")
     cluster.start(*NAMES)
     cluster.wait_ready()
     cluster.wait_voters(*NAMES)
     shutil.copy(backup, reader.folder)
     assert "is encrypted with age" in reader.terminal.paste(f"cloudctl restore {backup.name} --all --yes")
     restore = example_with("docs/backups.md", "prod/client restore").block.text
-    assert "These tokens work again: ann, backup, pipeline, shop." in reader.run(answering("y", restore))
+    assert "These tokens work again: backup, pipeline, shop." in reader.run(answering("y", restore))
 
 
 def change_the_user_and_the_password(reader: Administrator) -> None:
@@ -178,6 +180,15 @@ def change_the_user_and_the_password(reader: Administrator) -> None:
     assert "~ secrets/shop/db/password" in preview and "0 deleted" in preview
     assert "horse" not in preview and MARKER not in preview
     assert reader.run("cloudctl get secrets/shop/db/password").strip() == "correct horse #2"
+
+
+def move_a_password(reader: Administrator) -> None:
+    reader.run(f"cloudctl put shop/mail/password mail-{MARKER}")
+    history = "cloudctl --client pipeline-client history --prefix shop/ --diff --show-secrets"
+    assert MARKER in reader.run(history)
+    assert MARKER not in reader.follow("cloudctl move")
+    assert MARKER not in reader.run(history)
+    assert MARKER in reader.run("cloudctl get secrets/shop/mail/password")
 
 
 def test_a_password_goes_through_a_leak_a_total_loss_and_a_rebuild(tmp_path: Path) -> None:
@@ -199,4 +210,5 @@ def test_a_password_goes_through_a_leak_a_total_loss_and_a_rebuild(tmp_path: Pat
             run_the_pipeline(reader, pipeline, "db3")
             assert reader.settings_in_use() == {f"db3:{FRESH}"}
         change_the_user_and_the_password(reader)
+        move_a_password(reader)
         assert reader.unread == []

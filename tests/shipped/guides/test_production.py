@@ -1,127 +1,35 @@
-"""Follows ``docs/production.md`` and ``docs/backups.md`` in a network namespace with their addresses.
+"""Takes the cluster of ``docs/production.md`` through ``docs/maintenance.md`` and ``docs/backups.md``.
 
 The same cluster goes through an upgrade, new tokens, a new CA and a restore, as the other guides
 describe them. Four ``applications`` run all the while. A second cluster is behind nginx, and is
 rebuilt on new addresses.
 """
 
-import os
 import re
-import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.releases.sources import RELEASES, NoHistory, unpack
 from tests.shipped.guides.answering import answering
-from tests.shipped.guides.applications import KEYS, Applications
-from tests.shipped.guides.example_runner import ExampleRunner
+from tests.shipped.guides.applications import KEYS
 from tests.shipped.guides.nginx import CONFIGS, program, whole_config
-from tests.shipped.guides.output import plain
+from tests.shipped.guides.production_operator import (
+    ALIAS,
+    BACKUP,
+    CURL_OPTIONS,
+    FIRST_HOSTS,
+    FIRST_MACHINES,
+    ProductionOperator,
+    operator_in,
+)
 from tests.support import document
-from tests.support.terminal import Terminal, in_namespaces, terminal_in
 
-EXAMPLES = [
-    *document.examples("docs/production.md"),
-    *(each for each in document.examples("docs/backups.md") if each.block.mark == "production"),
-]
-
-FIRST_MACHINES = {"node1": "10.0.0.1", "node2": "10.0.0.2", "node3": "10.0.0.3"}
-FIRST_HOSTS = list(FIRST_MACHINES.values())
 NEW_HOSTS = ["10.0.1.1", "10.0.1.2", "10.0.1.3"]
 
 INSTANCES = ("proxied", "direct")
 """The client folders of the service behind nginx."""
-
-ALIAS = "kv.example.com"
-
-BACKUP = "minicloud-Mon.ndjson.age"
-
-CURL_OPTIONS = "--cacert $MINICLOUD_CLIENT/ca.pem --oauth2-bearer $(cat $MINICLOUD_CLIENT/token)"
-
-_COPY = re.compile(r"^(?P<folder>\S+/node\d): copy (?P<files>.+?) to (?P<host>[\d.]*\d)[,.]", re.MULTILINE)
-"""A line in which ``init`` says what to copy."""
-
-
-class ProductionOperator(ExampleRunner):
-    """Does what the guide and ``init`` say. A machine is a folder that is named after its address."""
-
-    def __init__(self, terminal: Terminal) -> None:
-        super().__init__([each for each in EXAMPLES if not each.block.mark.startswith("systemd")])
-        self.terminal = terminal
-        self.applications = Applications(terminal, self.run)
-        self.run("for n in 1 2 3 4 7 8; do ip address add 10.0.0.$n/32 dev lo; done")
-
-    def run(self, commands: str) -> str:
-        """Run each line, and stop at the first that fails."""
-        lines = commands.strip().replace("\\\n", " ").splitlines()
-        output = self.terminal.paste(" &&\n".join(lines))
-        assert self.terminal.status == 0, f"{commands}\n{output}"
-        return plain(output)
-
-    def copy_as_told(self, printed: str) -> None:
-        for told in _COPY.finditer(printed):
-            source, machine = self.terminal.folder / told["folder"], self.machine(told["host"])
-            if told["files"] == "it":
-                shutil.copytree(source, machine, dirs_exist_ok=True)
-            else:
-                for file in re.split(", | and ", told["files"]):
-                    shutil.copy(source / file, machine)
-        if "copy servers into each" in printed:
-            self.run("cp prod/client/servers shop-client")
-
-    def machine(self, host: str) -> Path:
-        return self.terminal.folder / host
-
-    def start(self, *hosts: str, variables: str = "") -> None:
-        for host in hosts:
-            node = f"{variables} twistd -n minicloud --config {host}/node.yaml"
-            self.run(f"({node} >> {host}.log 2>&1 & echo $! > {host}.pid)")
-
-    def restart_one_at_a_time(self, hosts: list[str]) -> None:
-        for host in hosts:
-            self.run(f"twistd minicloud --config {host}/node.yaml --check")
-            self.stop(host)
-            self.start(host)
-            self.wait_for(hosts)
-
-    @contextmanager
-    def until_reloaded(self, hosts: list[str], *files: str) -> Iterator[None]:
-        """After the block, wait until each node has logged that it has reloaded these files."""
-        sizes = {host: self.machine(f"{host}.log").stat().st_size for host in hosts}
-        yield
-        for host, size in sizes.items():
-            for file in files:
-                self.run(f"until tail -c +{size} {host}.log | grep -q 'reloaded .*/{file}'; do sleep 0.2; done")
-
-    def stop(self, host: str, signal: str = "TERM") -> None:
-        self.run(f"kill -{signal} $(cat {host}.pid)\nwhile kill -0 $(cat {host}.pid) 2> /dev/null; do sleep 0.1; done")
-
-    def wait_for(self, hosts: list[str]) -> None:
-        """Wait until the voters are these machines, and then for the guide's check."""
-        listed = " ".join(f"{host}:9001" for host in sorted(hosts))
-        voters = "cloudctl members -o plain 2> /dev/null | grep voter | grep -o '10[0-9.]*:9001' | sort | xargs"
-        ready = " && ".join(f"curl -sf -o /dev/null {CURL_OPTIONS} https://{host}:9001/readyz" for host in hosts)
-        self.run(f'until {ready} && [ "$({voters})" = "{listed}" ] && cloudctl status --check; do sleep 0.5; done')
-
-    def write_through_each(self, hosts: list[str], key: str, name: str = "") -> None:
-        """Write through each node, at its own address or under the ``name`` of a load balancer. Read it through another."""
-        for host, reader in zip(hosts, [*hosts[1:], hosts[0]], strict=True):
-            # An election may be under way. A write that is sent twice stores the same value.
-            curl = f"curl -sSf --retry 30 --retry-delay 1 {CURL_OPTIONS} --resolve {ALIAS}:9001:{host}"
-            self.run(f"{curl} -X PUT -d {host} https://{name or host}:9001/kv/{key}")
-            assert self.run(f"{curl} https://{reader}:9001/kv/{key}").strip().endswith(host)
-
-    def check_change(self, hosts: list[str], key: str) -> None:
-        self.wait_for(hosts)
-        self.write_through_each(hosts, key)
-        for host in hosts:
-            config = yaml.safe_load((self.machine(host) / "node.yaml").read_text())
-            assert sorted(config["join_url"]) == [f"https://{each}:9001" for each in sorted(hosts) if each != host]
-        self.applications.check(key)
 
 
 def start_last_release_and_upgrade(operator: ProductionOperator) -> None:
@@ -146,22 +54,11 @@ def start_last_release_and_upgrade(operator: ProductionOperator) -> None:
 def set_up_backups(operator: ProductionOperator) -> str:
     """Connect to the cluster. Return the command for the nightly backup."""
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
-    operator.follow("token create backup")
-    assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
-    operator.follow("age-keygen")
-    operator.run(operator.read("install configs/backup.sh").block.text.replace("/opt/minicloud/bin/", ""))
-    back_up = document.cron_commands(operator.read("0 3 * * *").block.text).replace("/opt/minicloud/bin/", "./")
-    return re.sub(r"/var/\S+/", "", back_up).replace("$(date +%a)", "Mon")
+    operator.install_backup_job()
+    return operator.cron_job("0 3 * * *")
 
 
-def scrape_and_run_a_nightly_job(operator: ProductionOperator) -> None:
-    job, _ = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
-    ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
-    for target in job["static_configs"][0]["targets"]:
-        assert "tls_certificate_renew_in" in operator.run(
-            f"curl -sS --cacert {ca_file} {job['scheme']}://{target}/metrics"
-        )
-
+def run_a_nightly_job(operator: ProductionOperator) -> None:
     (nightly,) = (block.text for block in document.blocks("docs/locks.md") if block.language == "crontab")
     nightly = document.cron_commands(nightly).replace("/opt/minicloud/bin/", "")
     nightly = nightly.replace("/etc/report-client", "prod/client").replace("/usr/local/bin/report", "echo ran")
@@ -177,7 +74,7 @@ def replace_tokens(operator: ProductionOperator) -> None:
     operator.run(rotate.replace("24h", "1s") + "\nsleep 1")
     operator.applications.check("new-token")
 
-    section = document.prose("docs/security.md").partition("# Rotate the token or the secret\n")[2]
+    section = document.prose("docs/security.md").partition("# Rotate the shared token or the cluster secret\n")[2]
     make_token = re.findall(r"`(python [^`]+)`", section)[0]
     copy = "\n".join(f"cp prod/{name}/token {host}" for name, host in FIRST_MACHINES.items())
     operator.run(f"{make_token} > new-token\ncp prod/client/token old-token")
@@ -272,7 +169,7 @@ def rebuild(operator: ProductionOperator, back_up: str) -> None:
     operator.wait_for(hosts)
     assert "token" in operator.applications.wait_for_end("watch")
     restored = operator.follow("prod/client restore")
-    assert "These tokens work again: ann, backup, shop." in restored
+    assert "These tokens work again: backup, shop." in restored
     assert "The lock was lost" in operator.applications.wait_for_end("lock")
     operator.applications.start("watch", "lock")
     operator.applications.check("rebuilt")
@@ -284,32 +181,10 @@ def rebuild(operator: ProductionOperator, back_up: str) -> None:
     assert operator.run("cloudctl get color").strip() == "blue"
 
 
-def practise(operator: ProductionOperator) -> None:
-    """``MINICLOUD_CLIENT`` names the real cluster all the while."""
-    init, node = operator.read("init practice").block.text.splitlines()
-    operator.run(f"{init}\n({node} > practice.log 2>&1 & echo $! > practice.pid)")
-    operator.run("until cloudctl --client practice/client status --check; do sleep 0.5; done")
-    restore_and_list = operator.read("practice/client restore").block.text
-    printed = operator.run(restore_and_list)
-    assert "keys restored" in printed
-    assert "shop/config/step" in printed
-    operator.stop("practice")
-
-    # Even with the real cluster's addresses, the practice's folder is of no use there.
-    operator.run("cp prod/client/servers practice/client")
-    assert "certificate" in operator.terminal.paste(restore_and_list)
-    assert operator.terminal.status != 0
-    operator.run("rm -r practice")
-
-
 @pytest.fixture
 def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
-    if not in_namespaces():
-        pytest.skip("this system has no network namespaces (unshare)")
-    if shutil.which("age") is None:
-        pytest.skip("age is not installed")
-    with terminal_in(tmp_path) as terminal:
-        yield ProductionOperator(terminal)
+    with operator_in(tmp_path) as operator:
+        yield operator
 
 
 @pytest.mark.takes_turns
@@ -317,26 +192,26 @@ def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
 def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(
     operator: ProductionOperator,
 ) -> None:
-    assert {each.block.mark for each in EXAMPLES} == {"", "systemd", "systemd-check", "production"}
     start_last_release_and_upgrade(operator)
     back_up = set_up_backups(operator)
-    scrape_and_run_a_nightly_job(operator)
+    run_a_nightly_job(operator)
     replace_tokens(operator)
     change_ca(operator)
     hosts = change(operator)
 
     operator.run(back_up)
-    assert f": {7 + len(KEYS) + 1} keys and 3 tokens" in operator.follow("--verify"), (
+    assert f": {7 + len(KEYS) + 1} keys and 2 tokens" in operator.follow("--verify"), (
         "the operator's keys, the applications', and the lock"
     )
-    practise(operator)
+    assert "shop/config/step" in operator.practise()
     restore(operator)
     for host in hosts:
         operator.stop(host, "KILL")
     operator.run("rm -r 10.0.0.?")
 
     rebuild(operator, back_up)
-    assert operator.unread == []
+    assert operator.unread_in("docs/maintenance.md") == []
+    assert [text for text in operator.unread_in("docs/backups.md") if "standby" not in text] == []
 
 
 def start_nginx(operator: ProductionOperator, hosts: list[str]) -> None:
@@ -400,7 +275,7 @@ def test_behind_nginx_a_practice_changes_nothing_and_a_service_outlives_a_rebuil
 
     operator.run("cloudctl put color newer")
     history = operator.run("cloudctl history color -o json")
-    practise(operator)
+    assert "shop/config/step" in operator.practise()
     assert operator.run("cloudctl history color -o json") == history
     assert operator.run("cloudctl get color").strip() == "newer"
 

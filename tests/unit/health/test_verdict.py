@@ -457,7 +457,7 @@ def test_a_damaged_file_forbids_a_restart_only_until_it_is_replaced() -> None:
 
 
 def test_two_voters_are_sent_to_the_guide_for_adding_a_node() -> None:
-    assert judge([node("n1"), node("n2")]).guide == "docs/operations.md#add-a-node"
+    assert judge([node("n1"), node("n2")]).guide == "docs/maintenance.md#add-a-node"
 
 
 def test_the_advice_on_a_node_without_a_status_names_a_hanging_disk_and_a_pause() -> None:

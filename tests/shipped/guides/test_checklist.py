@@ -1,0 +1,168 @@
+"""A reader who knows only ``docs/production.md`` gets all nine items of its checklist.
+
+They still hold after a machine was replaced. A standby in a second site then takes over, as in
+``docs/backups.md``.
+"""
+
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.shipped.guides.answering import answering
+from tests.shipped.guides.nginx import program
+from tests.shipped.guides.production_operator import (
+    BACKUP,
+    EXAMPLES,
+    FIRST_HOSTS,
+    ProductionOperator,
+    on_backup_machine,
+    operator_in,
+)
+from tests.support import document
+
+GUIDE = "docs/production.md"
+
+STANDBY = "10.0.2.1"
+
+SSH = """\
+#!/bin/bash
+# Stands for "ssh -l root HOST COMMAND...". A machine is a folder that is named after its address.
+host=$3
+shift 3
+exec "${@/\\/var\\/lib\\/private\\/minicloud/$host/data}"
+"""
+
+
+@pytest.fixture
+def operator(tmp_path: Path) -> Iterator[ProductionOperator]:
+    if not all(map(shutil.which, ("git", "rsync"))):
+        pytest.skip("needs git and rsync")
+    with operator_in(tmp_path) as operator:
+        yield operator
+
+
+def test_the_checklist_has_nine_items_and_each_is_the_next_section() -> None:
+    top = document.prose(GUIDE).partition("\n## ")[0]
+    items = re.findall(r"^(\d)\. \[(.+?)\]\(#", top, flags=re.MULTILINE)
+    sections = re.findall(r"^## (.+)", document.prose(GUIDE), flags=re.MULTILINE)
+    assert items == [(str(number), sections[number - 1]) for number in range(1, 10)]
+
+
+def start_and_connect(operator: ProductionOperator) -> None:
+    operator.copy_as_told(operator.follow("init prod --node"))
+    operator.start(*FIRST_HOSTS)
+    operator.run('export MINICLOUD_CLIENT="$PWD/prod/client"')
+    operator.wait_for(FIRST_HOSTS)
+    operator.run("unset MINICLOUD_CLIENT")
+    operator.follow("cloudctl put color blue")
+
+
+def create_tokens(operator: ProductionOperator) -> None:
+    assert "ann" in operator.follow("--admin").partition("ann-client")[2]
+    operator.run("cloudctl put color green")
+    assert "by ann" in operator.run("cloudctl history color --diff")
+    operator.follow("token create shop")
+    assert "may not" in operator.terminal.paste("cloudctl --client shop-client get color")
+
+
+def check_alerts(operator: ProductionOperator, config: str) -> None:
+    (operator.terminal.folder / "prometheus.yml").write_text(config)
+    operator.run("cp configs/monitoring/alerts.yml prod/client/ca.pem .")
+    assert "rules found" in operator.run(f"{program('promtool')} check config prometheus.yml")
+    job, _ = yaml.safe_load(config)["scrape_configs"]
+    for target in job["static_configs"][0]["targets"]:
+        scrape = f"curl -sS --cacert {job['tls_config']['ca_file']} {job['scheme']}://{target}/metrics"
+        assert "tls_certificate_renew_in" in operator.run(scrape)
+    assert "minicloud_backup_last_success" in operator.run("cat minicloud.prom")
+
+
+def set_up_archive(operator: ProductionOperator) -> str:
+    """Return the command for the nightly copy."""
+    (operator.terminal.folder / "ssh").write_text(SSH)
+    (operator.terminal.folder / "copy-audit-log.sh").write_text(operator.read("rsync -a").block.text)
+    operator.run('chmod +x ssh\nexport RSYNC_RSH="$PWD/ssh"')
+    nightly = operator.cron_job("MAILTO")
+    operator.run(on_backup_machine(operator.read("sh copy-audit-log.sh").block.text))
+    return nightly
+
+
+def read_through(operator: ProductionOperator, host: str, key: str) -> None:
+    """Leave a line that only this machine's audit log has."""
+    operator.run(f"cloudctl put {key} 1\ncloudctl --server https://{host}:9001 get {key}")
+    operator.run(f"until grep -qs {key} {host}/data/audit/access*; do sleep 0.1; done")
+
+
+def replace(operator: ProductionOperator, name: str, host: str) -> None:
+    """The new machine has the old address."""
+    operator.stop(host, "KILL")
+    operator.run(f"rm -r {host}\ncp -r prod/{name} {host}")
+    operator.start(host)
+
+
+def wait_for_standby(operator: ProductionOperator, key: str) -> None:
+    operator.run(f"cloudctl --client shop-client put {key} 1")
+    operator.run(f"until cloudctl --server https://{STANDBY}:9001 get {key} --stale; do sleep 0.2; done")
+    operator.wait_for(FIRST_HOSTS)
+    assert re.search(r"^standby\b.*learner", operator.run("cloudctl members -o plain"), flags=re.MULTILINE)
+
+
+def lose_the_site(operator: ProductionOperator) -> None:
+    operator.run(f"ip address add {STANDBY}/32 dev lo")
+    operator.copy_as_told(operator.follow("--add standby"))
+    operator.start(STANDBY)
+    wait_for_standby(operator, "shop/first")
+    replace(operator, "standby", STANDBY)
+    wait_for_standby(operator, "shop/last")
+
+    for host in FIRST_HOSTS:
+        operator.stop(host, "KILL")
+    operator.stop(STANDBY)
+    recover = operator.read("recover --config standby").block.text.replace("standby/", f"{STANDBY}/")
+    assert "standby: recovered" in operator.run(answering("y", recover))
+    operator.start(STANDBY)
+    operator.wait_for([STANDBY])
+    operator.run("cloudctl --client shop-client get shop/last\ncloudctl --client shop-client put shop/after 1")
+
+    hosts = [STANDBY]
+    for number in (1, 2, 3):
+        hosts.append(host := f"10.0.2.{number + 1}")
+        operator.run(f"ip address add {host}/32 dev lo")
+        operator.copy_as_told(operator.run(f"cloudctl init prod --move node{number}={host}"))
+        operator.start(host)
+        operator.wait_for(hosts)
+    operator.stop(STANDBY, "KILL")
+    operator.run("cloudctl --client shop-client get shop/after")
+
+
+@pytest.mark.thorough
+def test_the_cluster_has_all_nine_items_and_outlives_a_machine_and_a_site(operator: ProductionOperator) -> None:
+    start_and_connect(operator)
+    create_tokens(operator)
+    operator.install_backup_job()
+    operator.run(on_backup_machine(operator.read("cd /root").block.text))
+    back_up = operator.cron_job("0 3 * * *")
+    assert "2 keys and 3 tokens" in operator.follow("--verify")
+    assert "shop/open" in operator.practise()
+    prometheus = operator.read("scrape_configs").block.text
+    check_alerts(operator, prometheus)
+    read_through(operator, "10.0.0.2", "read-on-the-old-machine")
+    archive = set_up_archive(operator)
+    operator.run("git init -q\ngit -c user.name=ann -c user.email=ann@example.com commit -q --allow-empty -m clone")
+    operator.follow("prod/commit")
+    assert operator.unread_in(GUIDE) == []
+
+    replace(operator, "node2", "10.0.0.2")
+    operator.wait_for(FIRST_HOSTS)
+    read_through(operator, "10.0.0.2", "read-on-the-new-machine")
+    operator.run(f"rm {BACKUP} minicloud.prom\n{back_up}{archive}")
+    operator.unread = list(EXAMPLES)
+    assert "read-on-the-new-machine" in operator.practise()
+    check_alerts(operator, prometheus)
+    for key in ("read-on-the-old-machine", "read-on-the-new-machine"):
+        operator.run(f"grep {key} archive/10.0.0.2/access*")
+
+    lose_the_site(operator)
