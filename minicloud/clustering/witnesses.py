@@ -8,6 +8,9 @@ same cluster id and secret, and as a leader it would overwrite acknowledged writ
 *witnesses* over HTTP: the servers in its join_url, and those at its members' addresses. The
 operator or n3's own log has chosen these addresses. n3 never asks an address that the peer names.
 
+A copy can still reach the real cluster in three ways: through a witness that has joined the copy,
+a node of the copy that has the id of a real new member, or a removed node that still runs.
+
 A witness confirms a node id, not a data folder. So the peer becomes only a guest (see
 :mod:`minicloud.peer.admission`), until our log lists it.
 """

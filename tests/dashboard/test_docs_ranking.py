@@ -1,7 +1,7 @@
 """The order of the manual's search results, and the passages that they show.
 
-The rules are tested on made-up sections. The tests of the real manual take their queries from the
-manual itself, so rewording a page does not break them.
+The rules are tested on made-up sections. Most queries for the real manual come from the manual
+itself, so rewording a page does not break them. A few are in a newcomer's words.
 """
 
 import json
@@ -162,11 +162,32 @@ async def test_the_passage_has_the_most_words_of_the_query_and_marks_them(browse
     assert re.fullmatch(r"… Filler\..* It is renewing all leases\. .* …", "".join(parts))
 
 
-@pytest_twisted.ensureDeferred
-async def test_each_heading_and_name_of_the_manual_finds_its_section_first(browser: Browser, nodes: FakeNodes) -> None:
+def real_sections() -> list[dict]:
     index = shipped_docs().search_index
     run_at_once(index.steps)
-    sections = json.loads(index.file.content)
+    return json.loads(index.file.content)
+
+
+NEWCOMERS_QUERIES = {
+    "high availability": "concepts.md#high-availability",
+    "pagination": "http.md#pagination",
+    "audit trail": "audit.md#audit",
+    "an employee left": "security.md#when-a-person-leaves",
+    "second site": "backups.md#a-standby-in-a-second-site",
+}
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_a_newcomers_words_find_their_section_first(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_manual(browser, nodes)
+    found = await results(page, real_sections(), list(NEWCOMERS_QUERIES), most=1)
+    assert found == {query: [url] for query, url in NEWCOMERS_QUERIES.items()}
+
+
+@pytest_twisted.ensureDeferred
+async def test_each_heading_and_name_of_the_manual_finds_its_section_first(browser: Browser, nodes: FakeNodes) -> None:
+    sections = real_sections()
     texts = {each["url"]: f"{each['heading']} {each['text']}".lower() for each in sections}
     headings = {each["url"]: each["heading"].lower() for each in sections}
     flags_and_names = set(re.findall(r"(?<![\w-])(?:--[a-z][a-z-]+|[a-z]+_[a-z_]+)\b", " ".join(texts.values())))

@@ -245,7 +245,7 @@ useradd --system shop
 mv shop-client /etc
 chown -R shop: /etc/shop-client
 install -D shop.py /opt/shop/shop.py
-cp shop.service /etc/systemd/system
+cp configs/shop.service /etc/systemd/system
 systemctl start shop
 soon test -e /var/lib/shop/settings.cache
 cloudctl put shop/pool 1O
@@ -263,7 +263,7 @@ systemctl show --property Result shop
 @pytest.mark.systemd
 def test_the_unit_of_an_application_comes_back_while_a_typo_is_stored(source: Path, tmp_path: Path) -> None:
     blocks = {found.block.mark: found.block.text for found in examples("docs/rollouts.md")}
-    for name, mark in {"shop.py": "shop.py", "shop.service": "shop.service", "token.sh": "rollout-token"}.items():
+    for name, mark in {"shop.py": "shop.py", "token.sh": "rollout-token"}.items():
         (source / name).write_text(blocks[mark], encoding="utf-8")
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
     output = run_with_systemd(NEW_MACHINE + SHOP_UNDER_SYSTEMD, tmp_path, folders)

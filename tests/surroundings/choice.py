@@ -35,6 +35,8 @@ class Exempt:
 EXEMPT = (
     Exempt("cloudctl dev", "It starts a cluster of its own."),
     Exempt("def test_counter(minicloud)", "The fixture starts a node of its own."),
+    Exempt("from fastapi import", "It is a part of a web service. test_python_programs.py runs it."),
+    Exempt("async def work(kv", "It is a part of a web service, too."),
     Exempt('ca_file="ca.pem"', "It is about a server, a CA and a token of its own."),
     Exempt("cloudctl remove node4", "It ends the steps that add a node, which use twistd."),
     Exempt("sh update-nginx.sh", "It needs a machine with nginx. The example before it has the same watch."),

@@ -125,12 +125,12 @@ def test_the_recipe_for_a_cluster_from_init_serves_only_https(tmp_path: Path) ->
     assert run_as_root(script, tmp_path).endswith("blue, and no plain HTTP\n")
 
 
-NODE_UNIT = (CONFIGS / "minicloud.service").read_text(encoding="utf-8")
-JOB_UNIT = next(block.text for block in blocks("docs/locks.md") if block.language == "ini")
+JOB_UNIT = (CONFIGS / "worker.service").read_text(encoding="utf-8")
 
 
-@pytest.mark.parametrize("text", [NODE_UNIT, JOB_UNIT], ids=["a node", "a job under a lock"])
-def test_systemd_accepts_the_service(tmp_path: Path, text: str) -> None:
+@pytest.mark.parametrize("name", ["minicloud", "worker", "shop"])
+def test_systemd_accepts_the_service(tmp_path: Path, name: str) -> None:
+    text = (CONFIGS / f"{name}.service").read_text(encoding="utf-8")
     analyze = program("systemd-analyze")
     unit = tmp_path / "minicloud.service"
     unit.write_text(re.sub(r"^ExecStart=\S+", f"ExecStart={shutil.which('true')}", text, flags=re.MULTILINE))

@@ -16,7 +16,7 @@ from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
 pytestmark = pytest.mark.thorough
 
-GUIDE = "docs/moving.md"
+GUIDE = "docs/go-program.md"
 
 CONFIG = """\
 node_id: "{node.name}"

@@ -1,7 +1,7 @@
 """A user of the Go program tries each of its features on minicloud, in Windows PowerShell 5.1.
 
 PowerShell 7 stands in for that shell, with its old way to pass arguments and to encode text. The
-lines that must differ from the Go program's come from the table in ``moving.md``.
+lines that must differ from the Go program's come from the table in ``go-program.md``.
 """
 
 import json
@@ -80,7 +80,7 @@ def enter(cluster: Cluster, lines: str) -> str:
 
 
 def line_to(step: str) -> str:
-    (line,) = re.findall(rf"^\| {step} \| `(.+)` \|$", document.read("docs/moving.md"), flags=re.MULTILINE)
+    (line,) = re.findall(rf"^\| {step} \| `(.+)` \|$", document.read("docs/go-program.md"), flags=re.MULTILINE)
     return line
 
 
