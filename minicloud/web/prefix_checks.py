@@ -18,7 +18,7 @@ from minicloud.kv.ranges import KeyRange, end_of_prefix
 from minicloud.kv.store import Store
 from minicloud.web.options import FLAG, option
 
-_OPTION = "raw_prefix, or --raw-prefix in cloudctl (upgrade a cloudctl that lacks it)"
+_OPTION = "raw_prefix, or --raw-prefix in cloudctl"
 
 
 def raw_prefix_option(accepted: str = "a prefix such as `shop`, although it also matches `shopping/`") -> Any:
@@ -26,7 +26,7 @@ def raw_prefix_option(accepted: str = "a prefix such as `shop`, although it also
 
 
 def empty_prefix_refusal() -> Problem:
-    return Code.BAD_PARAMETER(empty_prefix_problem("raw_prefix (upgrade a client that lacks it)"))
+    return Code.BAD_PARAMETER(empty_prefix_problem("raw_prefix"))
 
 
 def check_neighbours(store: Store, prefix: str, *, with_deleted: bool) -> None:

@@ -27,7 +27,6 @@ from minicloud.node.writes.revocations import ByToken
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
 from minicloud.raft.role import Role
-from minicloud.wire.handshake import AUDIT_FORMAT
 
 # How long a change waits for the previous change to commit, which normally takes milliseconds.
 # Without this wait, if two nodes asked to join at the same moment, one would be rejected.
@@ -94,8 +93,6 @@ class ConfigurationChanges:
                 raise ChangePending
 
     def _signed(self, configuration: Configuration, by: str | None) -> Configuration:
-        if self._raft.configuration.format < AUDIT_FORMAT:
-            return configuration
         return evolve(configuration, by=by or "", time_ms=max(0, int(self._driver.wall_s() * 1000)))
 
     def _check_may_wait(self, wait_until_s: float, deadline_s: float) -> None:

@@ -34,7 +34,6 @@ from minicloud.web.middleware.access import MEMBER_PROOF, AccessControl
 from minicloud.web.request import KvRequest
 from minicloud.web.route_config import WebSettings
 from minicloud.web.tokens.use_clock import UseClock
-from minicloud.wire.handshake import AUDIT_FORMAT
 
 USES_PATH = "/raft/token-uses"
 
@@ -215,7 +214,7 @@ class TokenUses:
     def _is_unsaved(self, token: Token) -> bool:
         used_ms = self.last_ms(token)
         if used_ms < token.used_ms:
-            return self._node.cluster_format >= AUDIT_FORMAT
+            return True
         return used_ms >= token.used_ms + SAVE_MS if token.used_ms else bool(used_ms)
 
     async def _report(self, leader: Member) -> None:

@@ -41,7 +41,7 @@ def test_an_action_does_not_reach_a_neighbour(world, node, action, neighbour):
     before = world.revision()
     refused = act(world, action, "prefix=shop", node)
     assert (refused.problem, world.revision()) == ("bad_parameter", before)
-    assert all(part in refused.json["detail"] for part in (neighbour, "'shop/'", "raw_prefix", "upgrade"))
+    assert all(part in refused.json["detail"] for part in (neighbour, "'shop/'", "raw_prefix"))
     assert act(world, action, "prefix=shop&raw_prefix", node).code == 200
 
 

@@ -75,7 +75,7 @@ def test_a_backup_with_tokens_gives_only_its_keys(cloudctl, network, monkeypatch
     file = str(tmp_path / "backup.ndjson")
     cloudctl("token", "create", "shop")
     cloudctl("put", "app/db", "good")
-    assert cloudctl("backup", "--all", file).status == 0
+    assert cloudctl("backup", file).status == 0
     cloudctl("token", "revoke", "shop")
     assert cloudctl("apply", file, "--only", "app/", "--prefix", "copy/", "--yes").status == 0
     assert stored(cloudctl, "copy/") == {"db": "good"}

@@ -48,12 +48,18 @@ def test_a_backup_is_whole_unless_the_user_says_otherwise(world: RealWorld, clou
 
     reader = ("--token-file", token_file(cloudctl, tmp_path, "reader", "--read-only"))
     nightly = ("--token-file", token_file(cloudctl, tmp_path, "nightly", "--backup"))
-    assert is_whole() and is_whole(*nightly) and is_whole("--all")
+    assert is_whole() and is_whole(*nightly)
     whole = file.read_bytes()
     refused = cloudctl("backup", str(file), *reader)
     assert (refused.status, file.read_bytes()) == (1, whole)
     assert "created with --backup" in refused.err and "add --keys-only" in refused.err
     assert not is_whole("--keys-only") and not is_whole("--keys-only", *reader)
+
+
+def test_a_backup_with_all_is_told_to_omit_it_and_not_to_take_stale(cloudctl: Cloudctl) -> None:
+    refused = cloudctl("backup", "--all", "-")
+    assert (refused.status, refused.out) == (2, b"")
+    assert "Omit --all" in refused.err and "backup.sh" in refused.err and "--stale" not in refused.err
 
 
 @pytest.mark.medium

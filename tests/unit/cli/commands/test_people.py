@@ -5,8 +5,6 @@ import json
 import pytest
 
 from minicloud.kv.commands import Put, Stamped
-from tests.support.scripted_servers import problem
-from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import simulated_cluster, token_file
 
 pytestmark = pytest.mark.medium
@@ -34,12 +32,6 @@ def test_an_administrator_manages_tokens_under_her_name_and_with_notes(world, cl
     log = world.node().raft.log
     stamps = [entry.data for entry in log.between(1, log.last_index) if isinstance(entry.data, Stamped)]
     assert [stamp.note for stamp in stamps if stamp.by == "ann"] == commands
-
-
-def test_a_node_that_knows_no_administrators_is_named(network, cloudctl):
-    network.serve(SERVER, always=problem(400, "bad_body", "Object contains unknown field `admin`"))
-    refused = cloudctl("token", "create", "ann", "--admin")
-    assert (refused.status, "runs an older version" in refused.err) == (1, True)
 
 
 def test_the_list_has_the_tokens_that_reach_a_key_or_a_folder(world, cloudctl):

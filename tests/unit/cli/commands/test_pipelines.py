@@ -6,7 +6,6 @@ import re
 import pytest
 
 from minicloud.kv.commands import Put
-from minicloud.wire.handshake import FORMAT
 from tests.unit.web.undoing import state
 
 pytestmark = pytest.mark.medium
@@ -52,12 +51,6 @@ def test_an_outdated_or_missing_plan_writes_nothing(cloudctl, world, command, ke
     assert cloudctl(*command.split(), "--if-plan", "", "--yes").status == 2
     assert cloudctl(*command.split(), "--if-plan", "null", "--yes").status in (1, 2)
     assert state(world) == before
-
-
-def test_a_plan_with_a_plain_hash_of_the_values_is_not_printed(cloudctl, monkeypatch):
-    monkeypatch.setattr("minicloud.web.rewriting.rewriter.AUDIT_FORMAT", FORMAT + 1)
-    done = cloudctl("apply", "app.env", "--prefix", "live/", "--dry-run")
-    assert (done.status, "would be written" in done.err, "Plan:" in done.err) == (0, True, False)
 
 
 def test_a_plan_does_not_fit_an_edited_file_even_if_that_changes_nothing(cloudctl, world, tmp_path):

@@ -1,4 +1,4 @@
-"""The methods for the history: with the real routes of a simulated cluster, and with the responses of an older node."""
+"""The methods for the history: with the real routes of a simulated cluster."""
 
 import pytest
 

@@ -22,13 +22,12 @@ def sent(network):
     return sent
 
 
-def test_a_node_that_cannot_check_a_prefix_gets_a_parameter_that_it_refuses(sent):
-    assert sent(lambda kv: kv.delete_prefix("shop"))["raw_prefix"] == "false"
+def test_the_flags_that_widen_a_request_are_sent_only_if_they_are_given(sent):
+    assert "raw_prefix" not in sent(lambda kv: kv.delete_prefix("shop"))
     assert sent(lambda kv: kv.delete_prefix("shop", raw_prefix=True))["raw_prefix"] == ""
-    assert "raw_prefix" not in sent(lambda kv: kv.delete_prefix("shop/", raw_prefix=True))
     assert sent(lambda kv: kv.forget(prefix="shop", raw_prefix=True))["raw_prefix"] == ""
-    assert sent(lambda kv: kv.remove_history_rule(""))["all"] == "false"
-    assert "all" not in sent(lambda kv: kv.remove_history_rule("shop/"))
+    assert sent(lambda kv: kv.remove_history_rule("", all=True))["all"] == ""
+    assert "all" not in sent(lambda kv: kv.remove_history_rule(""))
 
 
 @pytest.mark.parametrize(
@@ -47,11 +46,10 @@ def test_an_empty_prefix_needs_raw_prefix(sent, network, call):
     assert sent(lambda kv: call(kv, raw_prefix=True)).items() >= {("prefix", ""), ("raw_prefix", "")}
 
 
-def test_a_rule_has_only_the_given_limits_and_a_parameter_that_0_19_refuses(sent):
+def test_a_rule_has_only_the_given_limits(sent):
     longer = sent(lambda kv: kv.set_history_rule("shop/", age=7200))
     more = sent(lambda kv: kv.set_history_rule("shop/", versions=0))
     assert [(each.get("versions"), each.get("age")) for each in (longer, more)] == [(None, "7200s"), ("0", None)]
-    assert longer["raw_prefix"] == "false"
 
 
 @pytest.mark.parametrize("arguments", [{"age": "6m"}, {"age": "6M"}, {"age": "30"}, {"versions": 1, "all": True}])

@@ -37,6 +37,23 @@ def test_every_key_can_be_written_and_read_through_any_node(network, cluster, se
     assert not network.result(client.delete(key)).deleted
 
 
+@pytest.mark.parametrize("if_absent", [False, True])
+def test_revision_zero_means_that_the_key_does_not_exist(network, cluster, if_absent) -> None:
+    client = network.client(SECOND)
+    assert network.result(client.put("k", b"1", if_revision=0, if_absent=if_absent)).created
+    with pytest.raises(PreconditionFailed):
+        network.result(client.put("k", b"2", if_revision=0, if_absent=if_absent))
+    with pytest.raises(PreconditionFailed):
+        network.result(client.delete("k", if_revision=0))
+    assert not network.result(client.txn([{"key": "k", "revision": 0}])).succeeded
+    assert network.result(client.txn([{"key": "other", "revision": 0, "create_revision": 0}])).succeeded
+
+
+def test_keep_all_creates_no_key(network, cluster) -> None:
+    with pytest.raises(PreconditionFailed, match="does not exist"):
+        network.result(network.client(FIRST).put("k", b"1", keep="all"))
+
+
 def test_conditions_hold_or_fail(network, cluster) -> None:
     client = network.client(SECOND)
     first = network.result(client.put("k", b"1", if_absent=True))

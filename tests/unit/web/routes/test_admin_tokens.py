@@ -7,9 +7,7 @@ from twisted.internet.task import deferLater
 
 from minicloud.kv.commands import RevokeToken, Stamped
 from minicloud.web.reading import confirmed
-from minicloud.wire.handshake import FORMAT
-from tests.sim.formats import world_in_upgrade
-from tests.sim.stage import elect, settle
+from tests.sim.stage import settle
 from tests.support.world import RealWorld, hold_entries, new_cluster
 from tests.unit.web.backups import NDJSON, download, lines_of, restore
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, edit, listed, new_token
@@ -123,29 +121,6 @@ def test_a_backup_keeps_the_administrators(world):
     assert restore_into(other, backup).code == 200
     assert (rights(other, ann), rights(other, nightly)) == (("admin", "ann"), ("application", "nightly"))
     assert [token["backup"] for token in listed(other).values()] == [False, True]
-
-
-@pytest.mark.parametrize("obstacle", ["n3 runs an older version", "n3 is down"])
-def test_until_the_last_member_is_upgraded_the_refusal_names_it(world, monkeypatch, obstacle):
-    new_token(world, "ann", admin=True)
-    world.put("k", headers=BEARER)
-    backup = download(world, headers=BEARER)
-    cluster = world_in_upgrade(monkeypatch, "n3")
-    elect(cluster, "n1")
-    mixed = RealWorld(cluster, auth_token=TOKEN)
-    if obstacle == "n3 is down":
-        cluster.kill("n3")
-    mixed.pass_time(2)
-    for node in ("n1", "n2"):
-        creation = send(mixed, "POST", "/tokens", BEARER, {"name": "ann", "admin": True}, node)
-        for refused in (creation, restore_into(mixed, backup, node)):
-            assert (refused.problem, obstacle in refused.json["detail"]) == ("upgrade_needed", True)
-    assert (len(mixed.node().store), listed(mixed)) == (0, {})
-
-    cluster.machines["n3"].format = FORMAT
-    cluster.restart("n3")
-    mixed.wait_for(lambda: mixed.node().cluster_format == FORMAT, "the format is raised")
-    assert restore_into(mixed, backup).json["tokens"] == {"ann": "restored"}
 
 
 @pytest.mark.parametrize(

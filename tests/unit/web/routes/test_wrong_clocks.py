@@ -7,7 +7,6 @@ from twisted.internet.defer import Deferred
 
 from minicloud.web.member_clocks import BRIEF_TIMEOUT_S, MAX_DATE_LAG_S
 from minicloud.web.tokens.uses import SAVE_PAUSE_S, TICK_S
-from tests.sim.formats import world_in_upgrade
 from tests.sim.stage import elect, world_of
 from tests.support.world import ROLES, RealWorld, new_cluster
 from tests.unit.web.backups import NDJSON, download, restore
@@ -218,15 +217,3 @@ def test_a_lone_node_moves_a_use_back_but_not_before_the_tokens_creation(offsets
         uses_s.append(use(world, app, "leader"))
     assert datetime.fromisoformat(listed(world)["app"]["last_used"]).timestamp() == about(uses_s[counts])
     assert world.node().store.tokens.get("app").used_ms / 1000 == pytest.approx(uses_s[counts], abs=HOUR_S)
-
-
-def test_during_an_upgrade_a_saved_use_gives_way_only_in_the_list(monkeypatch):
-    cluster = world_in_upgrade(monkeypatch, "n3")
-    elect(cluster, "n1")
-    world = guarded(cluster)
-    app = new_token(world, "app")
-    move_clocks(world, YEAR_S)
-    future_s = use(world, app, "leader")
-    move_clocks(world, -YEAR_S)
-    used_s = use(world, app, "leader")
-    assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, about(future_s))
