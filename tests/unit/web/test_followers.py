@@ -94,7 +94,8 @@ def test_the_connection_stays_open_after_a_redirect_of_a_small_write(world):
 
 
 @pytest.mark.parametrize(
-    ("query", "agent"), [("", "curl/7.55.1"), ("", "minicloud-client/0.21"), ("?redirect", "python-httpx/0.28.1")]
+    ("query", "agent"),
+    [("", "curl/7.55.1"), ("", "curl/8.12.0-DEV"), ("", "minicloud-client/0.21"), ("?redirect", "python-httpx/0.28.1")],
 )
 def test_curl_and_our_clients_are_redirected_and_so_is_a_client_that_asks(world, query, agent):
     assert world.ask("PUT", "/kv/a" + query, {"User-Agent": agent}, b"x", node="follower").code == 307
@@ -104,7 +105,11 @@ def test_curl_and_our_clients_are_redirected_and_so_is_a_client_that_asks(world,
 
 
 @pytest.mark.parametrize(
-    "agent", [None, "python-httpx/0.28.1", "Java-http-client/21", "Ruby", "PycURL/7 libcurl/8.5.0"]
+    "agent",
+    [
+        *(None, "python-httpx/0.28.1", "Java-http-client/21", "Ruby", "PycURL/7 libcurl/8.5.0"),
+        *("curl/8.5.0 isahc/1.7.2", "curl/8.5.0 (my-app)", "curl/8.5.0,isahc/1.7.2", "curl/wrapper", "curl/"),
+    ],
 )
 def test_the_write_of_any_other_client_is_forwarded(world, agent):
     """These clients raise nothing at a 307, so their programs would take it for a success."""
