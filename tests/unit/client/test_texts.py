@@ -1,4 +1,4 @@
-"""Values as text, and the warnings about lines that take a result for its value."""
+"""Values as text, and comparisons of a result with a value."""
 
 import inspect
 import json
@@ -88,23 +88,60 @@ def test_the_package_itself_exports_the_errors_and_results():
     assert not hasattr(minicloud, "OLD_NAMES")
 
 
-@pytest.mark.parametrize("result", [Value("k", b"hunter2", 1), AddResult("k", 2, 1)])
-@pytest.mark.parametrize("other", [b"hunter2", "hunter2", 0, 2.0])
-@pytest.mark.parametrize("compare", [operator.eq, operator.ne])
-def test_comparing_a_result_with_a_value_is_logged_once(caplog, result, other, compare):
-    assert compare(result, other) is compare(other, result) is (compare is operator.ne)
-    (record,) = caplog.records
-    assert ".value" in record.message
-    assert "2" not in record.message
-    assert record.pathname == __file__
+@pytest.mark.parametrize(
+    ("result", "other", "is_equal"),
+    [
+        (Value("k", b"on", 1), b"on", True),
+        (Value("k", b"on", 1), bytearray(b"on"), True),
+        (Value("k", b"on", 1), memoryview(b"on"), True),
+        (Value("k", b"on", 1), b"off", False),
+        (Value("k", b"on", 1), "off", False),
+        (Value("k", b"on", 1), b"", False),
+        (Value("k", b"on", 1), None, False),
+        (Value("k", b"", 1), b"", True),
+        (Value("k", b"", 1), "", True),
+        (Value("k", "größe".encode(), 1), "größe", True),
+        (Value("k", "größe".encode("latin-1"), 1), "größe", False),
+        (Value("k", b"\xff", 1), "\udcff", False),
+        (Value("k", b"\xed\xb3\xbf", 1), "\udcff", False),
+        (AddResult("k", 2, 1), 2, True),
+        (AddResult("k", 2, 1), 2.0, True),
+        (AddResult("k", 2, 1), 1, False),
+        (AddResult("k", 2, 1), None, False),
+    ],
+)
+def test_a_result_equals_its_value(caplog, result, other, is_equal):
+    assert (result == other) is (other == result) is is_equal
+    assert (result != other) is (other != result) is (not is_equal)
+    assert caplog.messages == []
 
 
-def test_correct_comparisons_log_nothing(caplog):
-    found = Value("k", b"v", 1)
-    assert found not in (None, b"", "", Value("k", b"v", 2))
-    assert found in {Value("k", b"v", 1)}
+def test_a_result_is_found_in_a_set_of_values():
+    assert Value("k", b"on", 1) in {b"on", b"yes"}
+    assert {1: "first"}[AddResult("k", 1, 7)] == "first"
+
+
+@pytest.mark.parametrize(("kind", "value", "other_value"), [(Value, b"v", b"w"), (AddResult, 1, 2)])
+def test_two_results_are_compared_by_all_fields(caplog, kind, value, other_value):
+    found = kind("k", value, 1)
+    others = [kind("l", value, 1), kind("k", other_value, 1), kind("k", value, 2)]
+    assert found not in others
+    assert len({found, kind("k", value, 1), *others}) == 4
     assert found == mock.ANY
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("result", "other"),
+    [(Value("k", b"2", 1), 2), (Value("k", b"2", 1), 2.0), (AddResult("k", 2, 1), "2"), (AddResult("k", 2, 1), b"2")],
+)
+@pytest.mark.parametrize("compare", [operator.eq, operator.ne])
+def test_a_comparison_that_is_never_equal_is_logged_once(caplog, result, other, compare):
+    assert compare(result, other) is compare(other, result) is (compare is operator.ne)
+    (record,) = caplog.records
+    assert f"never equals {type(other).__name__}" in record.message
+    assert "2" not in record.message
+    assert record.pathname == __file__
 
 
 def test_the_result_of_a_delete_is_true_only_if_a_key_was_deleted():
