@@ -66,7 +66,7 @@ class TrueUndo:
     selected_keys: int = 0
     """How many keys the author or the revisions have changed. That decides whether the undo has several steps."""
     moves: set[int] = field(factory=set)
-    """For the undo of a key without a moment: the revisions to take back that have deleted another key with its value."""
+    """For the undo of a key without a moment: the revisions that a store may take for a move to that key."""
     is_move_known: bool = False
     """Whether a store must still have the versions that show one of these moves."""
 
@@ -95,8 +95,10 @@ def true_undo(
         since = min(revisions) - 1 if at is None else at
 
     true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None, at=at)
-    true.moves = _moves(state.versions, key, at) if is_of_last_change else set()
-    true.is_move_known = bool(true.moves and true.moves & _moves(state.promised, key, at))
+    suspects = _suspected_moves(state.versions, key, at) if is_of_last_change else set()
+    moves = {each for each in suspects if _deletes_as_many_as_it_writes(state, each)}
+    true.moves = moves | {each for each in suspects if not _is_promised_whole(state, each)}
+    true.is_move_known = bool(moves and moves & _suspected_moves(state.promised, key, at))
     has_unknown_revision = not all(_is_promised_whole(state, revision) for revision in revisions)
     for name in keys:
         versions = state.versions.get(name, ())
@@ -166,7 +168,12 @@ def _before_current_value(versions: tuple[Version, ...]) -> int:
     return 0
 
 
-def _moves(versions: Mapping[str, tuple[Version, ...]], key: str, at: int) -> set[int]:
+def _deletes_as_many_as_it_writes(state: HistoryState, revision: int) -> bool:
+    kinds = [each.kind for versions in state.versions.values() for each in versions if each.revision == revision]
+    return 2 * kinds.count("delete") >= len(kinds)
+
+
+def _suspected_moves(versions: Mapping[str, tuple[Version, ...]], key: str, at: int) -> set[int]:
     """Return the revisions after ``at`` that gave a key the value of a key that they deleted."""
     deleted = {
         (later.revision, earlier.value)

@@ -53,6 +53,40 @@ def test_a_move_is_found_whatever_happens_to_the_old_name(store, later_writes):
     assert finish(undo.move_after(store, "new", at)) == moved
 
 
+def rewrite(store, written, deleted):
+    """Write and delete these keys in one revision. All values are equal."""
+    revisions = {key: put(store, key, "true") for key in deleted}
+    edits = [Edit(key, 0, b"true") for key in written] + [Edit(key, revisions[key], None) for key in deleted]
+    return run(store, Rewrite(tuple(edits))).revision
+
+
+@pytest.mark.parametrize(
+    ("written", "deleted", "is_move"), [("ab", "x", False), ("abc", "xy", False), ("ab", "xy", True), ("a", "xy", True)]
+)
+def test_a_move_deletes_at_least_as_many_keys_as_it_writes(store, written, deleted, is_move):
+    revision = rewrite(store, written, deleted)
+    assert finish(undo.move_after(store, "a", revision - 1)) == (revision if is_move else None)
+
+
+def test_an_old_name_without_a_history_does_not_hide_the_move_of_the_others(store):
+    run(store, SetRule("y", 0, 1))
+    moved = rewrite(store, "ab", "xy")
+    assert finish(undo.move_after(store, "a", moved - 1)) == moved
+
+
+def test_a_written_key_without_a_history_counts(store):
+    run(store, SetRule("b", 0, 1))
+    applied = rewrite(store, "ab", "x")
+    assert finish(undo.move_after(store, "a", applied - 1)) is None
+
+
+def test_an_apply_does_not_hide_a_later_move_onto_the_same_value(store):
+    applied = rewrite(store, "ab", "x")
+    old = put(store, "z", "true")
+    moved = run(store, Rewrite((Edit("a", applied, b"true"), Edit("z", old, None)))).revision
+    assert finish(undo.move_after(store, "a", applied - 1)) == moved
+
+
 def test_a_key_returns_to_its_last_different_value(store):
     good = put(store, "k", "older", "good")
     put(store, "k", *["bad"] * 20)
