@@ -23,7 +23,7 @@ back.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from math import inf
 
@@ -42,6 +42,9 @@ MAX_PREFIX_BYTES = 8 * 1024 * 1024
 
 MAX_ATTEMPTS = 3  # How many times a read is attempted. The loss of a node or a restore can interrupt its replay.
 
+# Gets a key that has had an event, and its value if it now expires and is no lock, or else None.
+NewsTest = Callable[[str, bytes | None], bool]
+
 
 @frozen
 class PrefixState:
@@ -53,6 +56,8 @@ class PrefixState:
     written_at: int  # The highest revision at which one of these keys was written.
     # The keys that were left out because they are not permanent. A cache does not keep them.
     temporary_keys: frozenset[str] = field(default=frozenset(), eq=False, repr=False)
+    # Those of them that are no locks. A value is empty unless the reader has ``keeps_expiring``.
+    expiring: Mapping[str, bytes] = field(factory=dict, eq=False, repr=False)
 
     @property
     def id(self) -> str:
@@ -84,10 +89,16 @@ class PermanentKeys:
     listed_at: int = 0  # The revision at which the first page of this prefix was listed.
     written_at: int = 0
     temporary_keys: set[str] = field(factory=set)
+    expiring: dict[str, bytes] = field(factory=dict)
+    keeps_expiring: bool = False
 
     def take(self, news: Item | WatchEvent) -> bool:
         """Apply a listed key or a watch event to ``values``, and return whether they changed."""
         is_temporary = any(news.document.get(name) for name in ("expires_in", "lease", "lock"))
+        if news.value is not None and is_temporary and not news.document.get("lock"):
+            self.expiring[news.key] = news.value if self.keeps_expiring else b""
+        else:
+            self.expiring.pop(news.key, None)
         if news.value is not None and is_temporary:
             self.temporary_keys.add(news.key)
         else:
@@ -106,7 +117,7 @@ class _Burst:
 
     count: int = 0
     revision: int = 0  # The revision of the newest change.
-    may_lack_changes: bool = False
+    needs_read: bool = False  # Whether the keys must be read again, even without a change.
     noted: Signal = field(factory=Signal)
 
     def note_change(self, revision: int) -> None:
@@ -114,17 +125,19 @@ class _Burst:
         self.revision = max(self.revision, revision)
         self.noted.notify()
 
-    def note_trouble(self) -> None:
-        self.may_lack_changes = True
+    def ask_for_read(self) -> None:
+        self.needs_read = True
         self.noted.notify()
 
     def has_begun(self) -> bool:
-        return self.count > 0 or self.may_lack_changes
+        return self.count > 0 or self.needs_read
 
 
 class PrefixReader:
-    def __init__(self, keys: KeyMethods, prefixes: Sequence[str]) -> None:
+    def __init__(self, keys: KeyMethods, prefixes: Sequence[str], *, keeps_expiring: bool = False) -> None:
+        """``keeps_expiring``: also keep the values that expire. Their size has no limit."""
         self._keys = keys
+        self._keeps_expiring = keeps_expiring
         self._transport = session_of(keys).transport
         self.prefixes = prefixes
 
@@ -146,7 +159,7 @@ class PrefixReader:
         return _state_of(found, revision)
 
     async def _read_once(self) -> PrefixState:
-        found = {prefix: PermanentKeys() for prefix in self.prefixes}
+        found = {prefix: PermanentKeys(keeps_expiring=self._keeps_expiring) for prefix in self.prefixes}
         revision = max([await self._list(prefix, keys) for prefix, keys in found.items()])
         for prefix, keys in found.items():
             if keys.listed_at < revision:
@@ -191,16 +204,22 @@ class PrefixReader:
             raise _ReplayCutOff(FailedAttempt(error.server, str(error))) from None
         raise _ReplayCutOff(FailedAttempt(server, watch.trouble.removeprefix(f"{server}: ")))
 
-    async def wait_for_change(self, state: PrefixState, *, quiet_s: float, longest_s: float) -> int:
+    async def wait_for_change(
+        self, state: PrefixState, *, quiet_s: float, longest_s: float, is_news: NewsTest = lambda key, value: False
+    ) -> int:
         """Wait until a key changes or a watch fails, and then for ``quiet_s`` without a change.
 
         If keys keep changing, stop after about ``longest_s``. Return the revision of the last
         change, or 0 if a watch has failed before any change arrived; the next ``read`` then reports
-        the cause.
+        the cause. An event that changes no permanent key also ends the wait if ``is_news`` says so,
+        but does not count as a change.
         """
         burst = _Burst()
         watches = {prefix: self._watch(prefix, after=state.revision) for prefix in state.values}
-        cancels = [self._transport.start(_follow(watches[prefix], state.values[prefix], burst)) for prefix in watches]
+        cancels = [
+            self._transport.start(_follow(watch, state.values[prefix], burst, is_news))
+            for prefix, watch in watches.items()
+        ]
         try:
             await self._transport.wait(burst.noted, burst.has_begun, inf)
             deadline = self._transport.now() + longest_s
@@ -232,20 +251,23 @@ def _state_of(found: Mapping[str, PermanentKeys], revision: int) -> PrefixState:
         revision=revision,
         written_at=max(keys.written_at for keys in found.values()),
         temporary_keys=frozenset(key for keys in found.values() for key in keys.temporary_keys),
+        expiring={key: value for keys in found.values() for key, value in keys.expiring.items()},
     )
 
 
-async def _follow(watch: ResumingWatch, values: Mapping[str, bytes], burst: _Burst) -> None:
+async def _follow(watch: ResumingWatch, values: Mapping[str, bytes], burst: _Burst, is_news: NewsTest) -> None:
     """Record in ``burst`` each event that changes ``values``, until the watch closes or fails."""
     keys = PermanentKeys(dict(values))
-    watch.on_trouble = burst.note_trouble
+    watch.on_trouble = burst.ask_for_read
     try:
         async with aclosing(watch.batches()) as batches:
             async for batch in batches:
                 for event in events_of(batch):
                     if keys.take(event):
                         burst.note_change(event.revision)
+                    elif is_news(event.key, event.value if event.key in keys.expiring else None):
+                        burst.ask_for_read()
     except Exception as error:
-        burst.note_trouble()
+        burst.ask_for_read()
         if not isinstance(error, ClientError):
             raise

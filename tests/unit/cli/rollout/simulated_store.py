@@ -226,7 +226,7 @@ class SimulatedPrefixReader(PrefixReader):
         self._process = process
         self._lags = lags
 
-    async def wait_for_change(self, state: PrefixState, *, quiet_s: float, longest_s: float) -> int:
+    async def wait_for_change(self, state: PrefixState, *, quiet_s: float, longest_s: float, is_news: object) -> int:
         history = self._process.store.history
 
         def has_news() -> bool:

@@ -3,6 +3,7 @@
 import errno
 import sys
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 from attrs import define, field
@@ -14,6 +15,7 @@ from minicloud.cli.settings import restarting
 from minicloud.client import TwistedClient
 from minicloud.client.settings import cache
 from minicloud.client.settings.cache import SettingsCache
+from minicloud.client.settings.prefix_reader import PrefixReader
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER, Cloudctl, Result
 from tests.unit.cli.real_routes import simulated_cluster
@@ -106,6 +108,62 @@ def test_a_start_explains_a_cached_setting_that_has_got_a_ttl(scene: RestartScen
     scene.network.result(scene.kv.put("shop/host", "standby", ttl="1h"))
     assert HOST_EXPIRES in scene.run(1, *options).err
     assert scene.hosts == ["db0", None]
+
+
+OVERRIDE = ("--override", "berlin/")
+IGNORED = "cloudctl: Warning: 'berlin/host' expires, so it cannot override 'shop/host'."
+
+
+@pytest.mark.parametrize("appears_s", [None, 0.5], ids=["at the start", "later"])
+def test_an_override_that_expires_gets_one_warning(scene: RestartScene, appears_s: float | None) -> None:
+    def put() -> Any:
+        return scene.kv.put("berlin/host", "spare", ttl="1h")
+
+    if appears_s is None:
+        scene.network.result(put())
+    else:
+        scene.at(appears_s, put)
+    scene.at(3, put)
+    scene.at(5, scene.kv.put, "shop/host", "db1")
+    messages = scene.run(9, *OVERRIDE).err
+    assert messages.startswith(IGNORED) and messages.count("Warning") == 1
+    assert scene.hosts == ["db0", "db1"]
+
+
+def test_an_override_that_expires_is_named_without_any_other_change_and_again_when_it_returns(
+    scene: RestartScene,
+) -> None:
+    for seconds in (0.5, 8):
+        scene.at(seconds, lambda: scene.kv.put("berlin/host", "spare", ttl="3s"))
+    assert scene.run(10, *OVERRIDE).err.count(IGNORED) == 2
+    assert scene.hosts == ["db0"]
+
+
+def test_an_override_that_gets_a_ttl_is_explained_once(scene: RestartScene) -> None:
+    scene.network.result(scene.kv.put("berlin/host", "local"))
+    scene.at(0.5, lambda: scene.kv.put("berlin/host", "spare", ttl="1h"))
+    messages = scene.run(3, *OVERRIDE).err
+    assert IGNORED in messages and messages.count("Warning") == 1
+    assert scene.hosts == ["local", "db0"]
+
+
+def test_a_key_that_expires_is_named_once_the_setting_appears(scene: RestartScene) -> None:
+    scene.network.result(scene.kv.put("berlin/port", "2", ttl="1h"))
+    scene.at(0.5, scene.kv.put, "shop/port", "1")
+    assert "'berlin/port' expires" in scene.run(3, *OVERRIDE).err
+
+
+def test_heartbeats_and_locks_cause_neither_a_warning_nor_a_read(
+    scene: RestartScene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reads = []
+    read = PrefixReader.read
+    monkeypatch.setattr(PrefixReader, "read", lambda reader: reads.append(1) or read(reader))
+    lock = scene.kv.lock("berlin/host", ttl="1h")
+    scene.at(0.5, lock.acquire)
+    scene.at(0.6, lambda: scene.kv.put("berlin/alive", "1", ttl="1h"))
+    assert (scene.run(3, *OVERRIDE).err, len(reads)) == ("", 1)
+    scene.network.result(lock.release())
 
 
 def test_a_late_failure_is_not_blamed_on_the_restart(scene: RestartScene, monkeypatch: pytest.MonkeyPatch) -> None:
