@@ -5,12 +5,13 @@ They still hold after a machine was replaced. A standby in a second site then ta
 """
 
 import re
+import shlex
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
+
 
 from tests.shipped.guides.answering import answering
 from tests.shipped.guides.nginx import program
@@ -69,15 +70,27 @@ def create_tokens(operator: ProductionOperator) -> None:
     assert "may not" in operator.terminal.paste("cloudctl --client shop-client get color")
 
 
-def check_alerts(operator: ProductionOperator, config: str) -> None:
+def start_prometheus(operator: ProductionOperator) -> None:
+    """It runs on the backup machine, and scrapes more often than by default."""
+    config = "global: {scrape_interval: 2s, evaluation_interval: 2s}\n" + operator.read("scrape_configs").block.text
     (operator.terminal.folder / "prometheus.yml").write_text(config)
-    operator.run("cp configs/monitoring/alerts.yml prod/client/ca.pem .")
-    assert "rules found" in operator.run(f"{program('promtool')} check config prometheus.yml")
-    job, _ = yaml.safe_load(config)["scrape_configs"]
-    for target in job["static_configs"][0]["targets"]:
-        scrape = f"curl -sS --cacert {job['tls_config']['ca_file']} {job['scheme']}://{target}/metrics"
-        assert "tls_certificate_renew_in" in operator.run(scrape)
-    assert "minicloud_backup_last_success" in operator.run("cat minicloud.prom")
+    operator.run("ip address add 10.0.0.9/32 dev lo\ncp configs/monitoring/alerts.yml prod/client/ca.pem .")
+    exporter = "--collector.disable-defaults --collector.textfile --collector.textfile.directory=."
+    operator.run(f"({program('prometheus-node-exporter')} {exporter} > exporter.log 2>&1 &)")
+    operator.run(
+        f"({program('prometheus')} --config.file=prometheus.yml --storage.tsdb.path=metrics > metrics.log 2>&1 &)"
+    )
+
+
+def wait_for_metric(operator: ProductionOperator, query: str) -> None:
+    ask = f"curl -s http://127.0.0.1:9090/api/v1/query --data-urlencode {shlex.quote(f'query={query}')}"
+    operator.run(f"until {ask} | grep -q '\"value\"'; do sleep 0.5; done")
+
+
+def check_monitoring(operator: ProductionOperator) -> None:
+    wait_for_metric(operator, "sum(up) == 4")
+    wait_for_metric(operator, "time() - minicloud_backup_last_success_timestamp_seconds < 3600")
+    wait_for_metric(operator, 'absent(ALERTS{alertname=~"Minicloud(NodeDown|Backup.*|NoTargets|TargetMissing)"})')
 
 
 def set_up_archive(operator: ProductionOperator) -> str:
@@ -98,7 +111,6 @@ def read_through(operator: ProductionOperator, host: str, key: str) -> None:
 
 def replace(operator: ProductionOperator, name: str, host: str) -> None:
     """The new machine has the old address."""
-    operator.stop(host, "KILL")
     operator.run(f"rm -r {host}\ncp -r prod/{name} {host}")
     operator.start(host)
 
@@ -115,6 +127,7 @@ def lose_the_site(operator: ProductionOperator) -> None:
     operator.copy_as_told(operator.follow("--add standby"))
     operator.start(STANDBY)
     wait_for_standby(operator, "shop/first")
+    operator.stop(STANDBY, "KILL")
     replace(operator, "standby", STANDBY)
     wait_for_standby(operator, "shop/last")
 
@@ -147,21 +160,23 @@ def test_the_cluster_has_all_nine_items_and_outlives_a_machine_and_a_site(operat
     back_up = operator.cron_job("0 3 * * *")
     assert "2 keys and 3 tokens" in operator.follow("--verify")
     assert "shop/open" in operator.practise()
-    prometheus = operator.read("scrape_configs").block.text
-    check_alerts(operator, prometheus)
+    start_prometheus(operator)
+    check_monitoring(operator)
     read_through(operator, "10.0.0.2", "read-on-the-old-machine")
     archive = set_up_archive(operator)
     operator.run("git init -q\ngit -c user.name=ann -c user.email=ann@example.com commit -q --allow-empty -m clone")
     operator.follow("prod/commit")
     assert operator.unread_in(GUIDE) == []
 
+    operator.stop("10.0.0.2", "KILL")
+    wait_for_metric(operator, 'ALERTS{alertname="MinicloudNodeDown", instance="10.0.0.2:9001"}')
     replace(operator, "node2", "10.0.0.2")
     operator.wait_for(FIRST_HOSTS)
     read_through(operator, "10.0.0.2", "read-on-the-new-machine")
     operator.run(f"rm {BACKUP} minicloud.prom\n{back_up}{archive}")
     operator.unread = list(EXAMPLES)
     assert "read-on-the-new-machine" in operator.practise()
-    check_alerts(operator, prometheus)
+    check_monitoring(operator)
     for key in ("read-on-the-old-machine", "read-on-the-new-machine"):
         operator.run(f"grep {key} archive/10.0.0.2/access*")
 

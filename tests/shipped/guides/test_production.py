@@ -69,7 +69,7 @@ def run_a_nightly_job(operator: ProductionOperator) -> None:
 
 def replace_tokens(operator: ProductionOperator) -> None:
     """Replace that of the applications, and then the administrator's."""
-    section = document.prose("docs/security.md").partition("# Replace a token\n")[2].partition("\n#")[0]
+    section = document.prose("docs/security.md").partition("# Rotate a token\n")[2].partition("\n#")[0]
     (rotate,) = re.findall(r"`(cloudctl token [^`]+)`", section)
     operator.run(rotate.replace("24h", "1s") + "\nsleep 1")
     operator.applications.check("new-token")
