@@ -2,14 +2,15 @@
 
 ``changes`` turns the applied log entries into lines, and ``web`` reports reads and refusals. Both
 hand their lines to ``log``, which queues them, so that no request waits for the disk. A thread
-appends them to the files in ``rotation``.
+appends them to the files in ``rotation``. ``format`` has what their readers need, too.
 
 The folder::
 
-    changes.jsonl, access.jsonl    the newest lines
-    changes-<time>.jsonl, ...      older lines, in *pieces*
-    position                       the last log entry whose lines are synced
-    audit.lock                     locked while a process writes here
+    changes.jsonl, access.jsonl           the newest lines, of at most one day
+    changes-<time>-<random>.jsonl, ...    older lines, in *pieces*
+    last-changes, last-access             the last line's checksum, at a rotation or a stop
+    position                              the last log entry whose lines are synced
+    audit.lock                            locked while a process writes here
 
 No line may have a value, a secret, a hash of one, or a search text.
 """

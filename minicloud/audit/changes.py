@@ -15,7 +15,8 @@ from msgspec.json import encode
 from twisted.logger import Logger
 
 from minicloud.audit.events import ENDING_KEYS, EVENTS, Event, is_change, member_events
-from minicloud.audit.log import AuditLog, Position, line_of
+from minicloud.audit.log import AuditLog, Position
+from minicloud.audit.rotation import line_of
 from minicloud.common.timestamps import time_text
 from minicloud.kv.commands import IdempotentRequest, Stamped
 from minicloud.kv.keyspace import Touch
@@ -44,6 +45,7 @@ class ChangeLog:
         if audit is not None and audit.position.cluster_id == cluster_id():
             self._earlier = audit.position
         self._lines: list[bytes] = []
+        self._line_revision = 0  # of the newest line, also if an earlier process has written it
         self._first_revision = 1  # of the entries since the last flush
         self._stamp: tuple[int, str | None, str] | None = None  # The next two are made from it.
         self._time = b""
@@ -61,7 +63,9 @@ class ChangeLog:
         cluster_id = self._cluster_id()
         is_same_cluster = cluster_id == last.cluster_id or is_recovered_from(cluster_id, last.cluster_id)
         self._first_revision = self._first_missing_revision(last, store.applied_index) if is_same_cluster else 1
+        self._line_revision = _line_revision_at(last, store.revision)
         if store.revision >= self._first_revision:
+            self._line_revision = store.revision
             self._lines.append(self._audit.gap_in_changes(self._first_revision, store.revision))
         self.flush(store, term)
 
@@ -81,10 +85,14 @@ class ChangeLog:
         if self._audit is None:
             return
         revision = store.revision
+        if self._earlier is not None:  # Entries are applied again, and get no second line.
+            self._line_revision = max(self._line_revision, _line_revision_at(self._earlier, revision))
+        self._audit.line_revision = self._line_revision
         if store.applied_index and not self._is_written(store.applied_index):
             self._earlier = None
+            term_jumps = tuple(self._raft_log.term_jumps)
             position = Position(
-                self._cluster_id(), store.applied_index, term, revision, tuple(self._raft_log.term_jumps)
+                self._cluster_id(), store.applied_index, term, revision, term_jumps, self._line_revision
             )
             self._audit.add_changes(b"".join(self._lines), self._first_revision, position)
             self._lines.clear()
@@ -135,6 +143,7 @@ class ChangeLog:
             return
         line = {"revision": store.revision, "time": time_text(time_ms), "by": by} | event
         if self._audit is not None:
+            self._line_revision = store.revision
             self._lines.append(line_of(line | {"note": note} if note else line))
         if store.applied_index > self._logged_index:
             details = {name: value for name, value in event.items() if name not in ("by", "action")}
@@ -156,9 +165,16 @@ class ChangeLog:
         for key, old, new in touched:
             if type(new) is Record and not new.ttl_ms and (old is None or old.value != new.value):  # the common case
                 self._lines.append(self._template % (new.revision, self._time, b"put", encode(key), b""))
+                self._line_revision = new.revision
             elif is_change(key, old, new):
                 action = b"delete" if new is None else b"put"
                 self._lines.append(self._template % (store.revision, self._time, action, encode(key), _end_of(new)))
+                self._line_revision = store.revision
+
+
+def _line_revision_at(position: Position, revision: int) -> int:
+    """Return a bound for the newest line up to ``revision``, among those up to ``position``."""
+    return min(revision, position.revision if position.line_revision is None else position.line_revision)
 
 
 @lru_cache(maxsize=256)

@@ -14,13 +14,12 @@ from contextlib import suppress
 
 import msgspec
 
-from minicloud.audit.rotation import RotatedFile
+from minicloud.audit.format import ACCESS, CHANGES, GAP, NODE
+from minicloud.audit.rotation import RotatedFile, line_of
 from minicloud.common.timestamps import time_text
 from minicloud.storage.errors import DiskUnavailable
 from minicloud.storage.fs.atomic_files import replace_atomically
 from minicloud.storage.fs.files import Files, Lock, read_all
-
-NODE = "(node)"  # The author of a gap.
 
 POSITION_FILE = "position"
 LOCK_FILE = "audit.lock"
@@ -49,17 +48,15 @@ class Position(msgspec.Struct, frozen=True, gc=False):
     term: int = 0
     revision: int = 0
     term_jumps: tuple[tuple[int, int], ...] = ()  # See ``RaftLog.term_jumps``.
-
-
-def line_of(fields: Mapping[str, object]) -> bytes:
-    return msgspec.json.encode(fields) + b"\n"
+    line_revision: int | None = None  # That of the newest line. 0.22 has not saved it.
 
 
 class _Queue:
     """The lines that wait for one file. ``gap`` makes the line for a range of lost ones."""
 
-    def __init__(self, file: RotatedFile, gap: Callable[[int, int], bytes]) -> None:
+    def __init__(self, file: RotatedFile, gap: Callable[[int, int], bytes], node_id: str) -> None:
         self.file = file
+        self.origin = {"node": node_id}  # What a ``start`` says of the lines in ``taken``.
         self.problem = ""
         self.added = bytearray()
         self.taken = bytearray()  # Only the writing thread uses these lines, which are older.
@@ -84,6 +81,7 @@ class AuditLog:
     def __init__(
         self,
         files: Files,
+        node_id: str,
         max_bytes: int | None,
         disk_bytes: int,
         now: Callable[[], float],
@@ -91,12 +89,17 @@ class AuditLog:
     ) -> None:
         """``max_bytes`` is None for the default, and ``disk_bytes`` is 0 if it is unknown."""
         self._files = files
+        self._node_id = node_id
         self._now = now
         self._wall_s = wall_s
         spare_bytes = min(MAX_SPARE_BYTES, int(disk_bytes * SPARE_SHARE))
         max_bytes = max_bytes or min(MAX_DEFAULT_BYTES, int(disk_bytes * DEFAULT_SHARE) or MAX_DEFAULT_BYTES)
-        self._changes = _Queue(RotatedFile(files, "changes", max_bytes, spare_bytes, wall_s), self.gap_in_changes)
-        self._accesses = _Queue(RotatedFile(files, "access", max_bytes, spare_bytes, wall_s), self._gap_in_accesses)
+        self._changes = _Queue(
+            RotatedFile(files, CHANGES, max_bytes, spare_bytes, wall_s), self.gap_in_changes, node_id
+        )
+        self._accesses = _Queue(
+            RotatedFile(files, ACCESS, max_bytes, spare_bytes, wall_s), self._gap_in_accesses, node_id
+        )
         self._mutex = threading.Lock()  # Guards the queues and ``position``. It is never held during I/O.
         self._folder_lock: Lock | None = None
         self._writing_since_s: float | None = None
@@ -105,6 +108,8 @@ class AuditLog:
         with suppress(OSError, ValueError):  # Without a position, lines are repeated, or a gap is too wide.
             self.synced_position = msgspec.json.decode(read_all(files, POSITION_FILE), type=Position)
         self.position = self.synced_position  # including the queued lines
+        # No change in the node's store has a line with a higher revision. ``ChangeLog`` sets this.
+        self.line_revision = 0
 
     # For the reactor's thread
 
@@ -146,11 +151,11 @@ class AuditLog:
 
     def gap_in_changes(self, first: int, last: int) -> bytes:
         time = time_text(self._wall_ms())
-        return line_of({"revision": last, "time": time, "by": NODE, "action": "gap", "from": first, "to": last})
+        return line_of({"revision": last, "time": time, "by": NODE, "action": GAP, "from": first, "to": last})
 
     def _gap_in_accesses(self, first_ms: int, last_ms: int) -> bytes:
         time, first, last = map(time_text, (self._wall_ms(), first_ms, last_ms))
-        return line_of({"time": time, "by": NODE, "action": "gap", "from": first, "to": last})
+        return line_of({"time": time, "by": NODE, "action": GAP, "from": first, "to": last})
 
     def _wall_ms(self) -> int:
         return int(self._wall_s() * 1000)
@@ -170,11 +175,13 @@ class AuditLog:
         self._writing_since_s = None
 
     def _write(self, queue: _Queue) -> None:
-        if queue.problem or queue.file.may_be_torn:
+        if queue.problem or queue.file.needs_care:
             self._append(queue)  # Even without lines from an earlier call, this tests the folder.
         with self._mutex:
             queue.take()
             position = self.position
+        if queue is self._changes:
+            queue.origin = {"node": self._node_id, "cluster": position.cluster_id}
         if queue.taken:
             self._append(queue)
         if queue is self._changes and position is not self.synced_position:
@@ -184,18 +191,24 @@ class AuditLog:
 
     def _append(self, queue: _Queue) -> None:
         self._open_folder()
-        queue.file.append(queue.taken)
+        queue.file.append(queue.taken, queue.origin)
 
     def _open_folder(self) -> None:
         if self._folder_lock is not None and self._files.exists(LOCK_FILE):
             return
-        self.close()  # Somebody may have moved or deleted the folder.
+        self._unlock()  # Somebody may have moved or deleted the folder.
         self._files.make_dir("")
         self._folder_lock = self._files.lock(LOCK_FILE)
         if self._folder_lock is None:
             raise OSError(errno.EBUSY, "the folder is in use; each audit_dir must be a folder of its own")
 
     def close(self) -> None:
+        if self._folder_lock is not None:
+            for queue in (self._changes, self._accesses):
+                queue.file.save_last_line()
+        self._unlock()
+
+    def _unlock(self) -> None:
         if self._folder_lock is not None:
             self._folder_lock.release()
             self._folder_lock = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 import threading
 import time
 from contextlib import suppress
@@ -24,6 +25,10 @@ STOP_WAIT_S = 2.0  # How long a stopping node waits for the last lines.
 # restart loses those lines, and only this mark tells that ``access.jsonl`` needs a gap.
 BEHIND_MARK = "audit_is_behind"
 
+# A folder with both bits shares its new files with its group, such as that of a log shipper.
+_SHARED_FOLDER = stat.S_ISGID | stat.S_IRGRP
+_SHARED_FILE_MODE = 0o640
+
 _log = Logger()
 
 
@@ -38,15 +43,29 @@ class _AuditFiles(RealFiles):
         self._was_made = True
 
     def create(self, path: str) -> Any:
-        """On Windows, the file would otherwise inherit its readers from the folder."""
-        with suppress(FileExistsError):
-            os.close(create_private(self.describe(path)))
+        self._create_if_missing(path)
         return super().create(path)
+
+    def lock(self, path: str) -> Any:
+        """A copy of the whole folder would fail if it could not read the lock file."""
+        self._create_if_missing(path)
+        return super().lock(path)
+
+    def _create_if_missing(self, path: str) -> None:
+        """On Windows, the file would otherwise inherit its readers from the folder."""
+        file = Path(self.describe(path))
+        try:
+            os.close(create_private(str(file)))
+        except FileExistsError:
+            return
+        if file.parent.stat().st_mode & _SHARED_FOLDER == _SHARED_FOLDER:
+            with suppress(PermissionError):  # Some network file systems have fixed modes.
+                file.chmod(_SHARED_FILE_MODE)
 
 
 class AuditThread:
-    def __init__(self, folder: Path, max_bytes: int | None, data_dir: Path, reactor: Any) -> None:
-        self.log = AuditLog(_AuditFiles(folder), max_bytes, disk_size(folder), reactor.seconds, time.time)
+    def __init__(self, folder: Path, node_id: str, max_bytes: int | None, data_dir: Path, reactor: Any) -> None:
+        self.log = AuditLog(_AuditFiles(folder), node_id, max_bytes, disk_size(folder), reactor.seconds, time.time)
         self._folder = str(folder.absolute())
         self._mark = data_dir / BEHIND_MARK
         self._written_s = time.time()  # The lines from before this Unix time are on disk.

@@ -1,6 +1,9 @@
-"""Writes the lines of ``access.jsonl``: who has read values, and who was refused.
+"""Writes the lines of ``access.jsonl``: who has read values, who writes, and who was refused.
 
 A route that can show values names their keys in ``KvRequest.shown``.
+
+A read's line has a ``revision``, and stands for the values up to it. So whoever reads a newer value
+gets a new line. A line without ``revision`` stands for all values of the next hour.
 """
 
 from __future__ import annotations
@@ -19,13 +22,20 @@ from minicloud.web.middleware.access import AccessControl
 from minicloud.web.request import KeyOrPrefix, KvRequest
 from minicloud.web.traffic.labels import key_of, label, route_of
 
-HOUR_S = 3600.0  # A line is written once in this time.
+HOUR_S = 3600.0  # The same line is written once in this time.
 
-MAX_LINES = 1000  # In an hour, for one author, address and action. One more line stands for all keys.
+# In an hour, for one author, address and action. One more line stands for all keys. Only a key's
+# first line counts, or a polled counter would hide its reader's other keys.
+MAX_LINES = 1000
 
-# How many lines, and how many counts of lines, are remembered. Each takes about 100 bytes. If there
+# In an hour, for one author, address and key or prefix. One more line has no ``revision``.
+MAX_REVISIONS = 4
+
+# How many lines, and how many counts of lines, are remembered. Each takes up to 200 bytes. If there
 # are more, lines are repeated.
 MAX_REMEMBERED = 50_000
+
+_NO_LINE = (-1, 0)
 
 
 class AccessLog:
@@ -35,8 +45,9 @@ class AccessLog:
         self._server = server
         self._access = access
         self._hour_ends_at = -inf
-        # Both hold only hashes, because a key may be long.
-        self._written: set[int] = set()
+        # These are keyed by hashes, because a key may be long.
+        self._written: dict[int, tuple[float, int]] = {}  # the newest revision, and the number of lines
+        self._writers: set[int] = set()  # the secrets and addresses that have their line ``write``
         self._line_counts: Counter[int] = Counter()
 
     def tick(self) -> None:
@@ -46,6 +57,7 @@ class AccessLog:
             return
         self._hour_ends_at = now + HOUR_S
         self._written.clear()
+        self._writers.clear()
         self._line_counts.clear()
         for connection in self._server.connections:
             if connection.stream is not None and (request := connection.lasting_request) is not None:
@@ -55,38 +67,87 @@ class AccessLog:
         """Write the lines for a response. Those of a forwarded request are the follower's job."""
         if not isinstance(request, KvRequest):
             return
-        # A copy may have read its source although its client never learns that.
-        if status < 300 or (request.is_submitted and status in (CLIENT_GONE, 504)):
-            if request.shown and request.method != b"HEAD" and not is_forwarded(request, self._access):
-                for keys in request.shown:
-                    self._add(request, "read", "", keys)
-        elif status in (401, 403) and not is_forwarded(request, self._access):
-            self._add(request, "refused", route_of(request), _refused_keys(request, status))
-
-    def _add(self, request: KvRequest[Any], action: str, route: str, keys: KeyOrPrefix | None) -> None:
-        by = self._access.token_name(request) or ANONYMOUS
-        source = hash((by, request.address, action))
-        line = hash((source, route, keys))
-        if line in self._written or (count := self._line_counts[source]) > MAX_LINES:
+        if status in (401, 403):
+            if not is_forwarded(request, self._access):
+                self._add(request, "refused", route_of(request), _refused_keys(request, status))
             return
+        # After a redirect, the client asks the leader itself.
+        if request.is_submitted and status != 307 and not is_forwarded(request, self._access):
+            self._add_write(request)
+        # A copy may have read its source although its client never learns that.
+        if request.shown and (status < 300 or (request.is_submitted and status in (CLIENT_GONE, 504))):
+            self._add_reads(request)
+
+    def _add_write(self, request: KvRequest[Any]) -> None:
+        """Every write gets here, so the usual case does not even look for the token's name."""
+        writer = hash((request.headers.get(b"authorization"), request.address))
+        if writer not in self._writers and self._add(request, "write", "", None):
+            if len(self._writers) >= MAX_REMEMBERED:
+                self._writers.clear()
+            self._writers.add(writer)
+
+    def _add_reads(self, request: KvRequest[Any]) -> None:
+        """Call this right after the response was built: the store must not be older than that.
+
+        A watch goes on showing values, and a follower does not know what the leader has shown. So
+        their lines have no revision.
+        """
+        if request.method == b"HEAD" or is_forwarded(request, self._access):
+            return
+        has_revision = not request.is_submitted and request.route != "/watch"
+        for keys in request.shown:
+            revision = inf
+            if has_revision:
+                record = None if keys[1] else self._node.store.get(keys[0])
+                revision = self._audit.line_revision if record is None else record.revision
+            self._add(request, "read", "", keys, revision)
+
+    def _add(
+        self, request: KvRequest[Any], action: str, route: str, keys: KeyOrPrefix | None, revision: float = inf
+    ) -> bool:
+        """Write a line, unless an earlier one stands for it. Return False if the line is lost."""
+        by = self._access.token_name(request) or ANONYMOUS
+        delimiter = request.shown_delimiter if action == "read" else ""
+        subject = hash((by, request.address, action, route, keys, delimiter))
+        newest, lines = self._written.get(subject, _NO_LINE)
+        if revision <= newest:
+            return True
+        source = hash((by, request.address, action))
+        if (count := self._line_counts[source]) > MAX_LINES:
+            return True
+        if lines >= MAX_REVISIONS:
+            revision = inf
         fields: dict[str, object] = {"by": by, "address": request.address, "action": action}
-        if count == MAX_LINES:
+        if count == MAX_LINES and not lines:
             fields |= {"prefix": "", "many": True}
         else:
             if route:
                 fields["route"] = route
             if keys is not None:
-                name, is_prefix = keys
-                fields["prefix" if is_prefix else "key"] = label(self._node, "{key}", name, has_several_keys=False)
-        if self._audit.add_access(fields):
-            self._remember(source, line)
+                fields |= self._key_fields(keys, delimiter)
+            if revision != inf:
+                fields["revision"] = revision
+        is_added = self._audit.add_access(fields)
+        if is_added:
+            self._remember(source, subject, revision, lines)
+        return is_added
 
-    def _remember(self, source: int, line: int) -> None:
+    def _remember(self, source: int, subject: int, revision: float, earlier_lines: int) -> None:
         for memory in (self._written, self._line_counts):
             if len(memory) >= MAX_REMEMBERED:
                 memory.clear()
-        self._written.add(line)
-        self._line_counts[source] += 1
+        self._written[subject] = revision, earlier_lines + 1
+        if not earlier_lines:
+            self._line_counts[source] += 1
+
+    def _key_fields(self, keys: KeyOrPrefix, delimiter: str) -> dict[str, object]:
+        """A prefix that is cut gets no delimiter, because the keys may be deeper below it."""
+        name, is_prefix = keys
+        shown = label(self._node, "{key}", name, has_several_keys=False)
+        fields: dict[str, object] = {"prefix" if is_prefix else "key": shown}
+        if delimiter and shown == name:
+            fields["delimiter"] = delimiter
+        return fields
 
 
 def _refused_keys(request: KvRequest[Any], status: int) -> KeyOrPrefix | None:

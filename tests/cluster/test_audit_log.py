@@ -7,11 +7,11 @@ from tests.support.processes import CLOUDCTL, run
 
 
 def lines_up_to(folder, key):
-    """Wait for the line of a key, and return all lines."""
+    """Wait for the line of a key, and return all lines but the starts."""
 
     def look():
-        texts = (folder / "changes.jsonl").read_bytes().split(b"\n")[:-1]
-        lines = [json.loads(text) for text in texts]
+        texts = [text for file in sorted(folder.glob("changes*.jsonl")) for text in file.read_bytes().split(b"\n")[:-1]]
+        lines = [line for line in map(json.loads, texts) if line["action"] != "start"]
         return any(line.get("key") == key for line in lines) and lines
 
     wait_for((folder / "changes.jsonl").exists, "the file is created")

@@ -1,7 +1,7 @@
 """The audit log of a simulated process, and the check that it has each change or a gap for it.
 
 Its folder is outside the data folder, so it stays when that is wiped or put back. It has faults of its own, which are drawn apart from
-those of the plan.
+those of the plan. Its days are short, so that rotations meet those faults, and its calendar goes back at each restart.
 """
 
 from __future__ import annotations
@@ -12,12 +12,14 @@ from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
+from minicloud.audit.format import checksum
 from minicloud.audit.log import AuditLog
 from minicloud.kv.commands import Expire, IdempotentRequest, RevokeLease, TokenCommand
 from minicloud.kv.outcomes import TokenDone
 from minicloud.kv.records import extras_of
 from minicloud.service.audit_thread import INTERVAL_S
 from tests.sim.violation import Violation
+from tests.support.audit_files import names_in
 from tests.support.memory_files import MachineStopped
 from tests.support.stores import command_of
 
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
 
 READ_ONLY_SHARE = 0.1
 """How many rounds of writing find the folder read-only."""
+
+NEW_DAY_SHARE = 0.1
+"""How many rounds of writing are the first of a day."""
 
 MAX_LAST_OPERATIONS = 16
 """A process ends after up to this many file operations of a last round. A whole round has about as many."""
@@ -38,15 +43,26 @@ class SimAudit:
         self._process = process
         self._files = process.disk.audit_files
         self._random = Random(f"audit of {process.name} in {process.world.seed}")
-        self.log = AuditLog(self._files, None, 0, process.clock.seconds, process.wall_s)
+        self.log = AuditLog(self._files, process.node_id, None, 0, process.clock.seconds, self._wall_s)
+        self._calendar = Random(f"days of {process.name} in {process.world.seed}")
+        self._days = 0
         self._due_s = -math.inf
         self._read_bytes = 0
+        """How much of the pieces and the file, taken together, was checked."""
+        self._last_line = b""
         self._lines: set[tuple[int, str]] = set()
         """The revision of each line in the file, and its key, token or member."""
         self._gaps: list[range] = []
         self._checked_index = 0
         self._store = None
         self._snapshot = None
+
+    def _wall_s(self) -> float:
+        return self._process.wall_s() + self._days * 86400
+
+    def _write_round(self) -> None:
+        self._days += self._calendar.random() < NEW_DAY_SHARE
+        self.log.write_queued()
 
     def after_step(self) -> None:
         process = self._process
@@ -55,7 +71,7 @@ class SimAudit:
             self.log.is_urgent.clear()
             self._due_s = process.clock.seconds() + INTERVAL_S
             self._files.is_read_only = self._random.random() < READ_ONLY_SHARE
-            self.log.write_queued()
+            self._write_round()
             if not self.log.problem:
                 process.world.check(process, self._check_lines)
 
@@ -70,7 +86,7 @@ class SimAudit:
 
         self._files.before_step = count
         with suppress(MachineStopped):
-            self.log.write_queued()
+            self._write_round()
         self._files.before_step = None
         self._process.disk.audit_files = self._files.kill() if has_power else self._files.crash(self._random)
 
@@ -83,15 +99,37 @@ class SimAudit:
             detail = f"{process.name} has a snapshot at {snapshot.index}, and lines up to {self.log.synced_position}"
             raise Violation("a snapshot waits for the audit log", detail)
 
+    def _new_lines(self) -> list[tuple[bytes, bool]]:
+        """Return the lines since the last call, and for each, whether it is the first of its file."""
+        lines, end = [], 0
+        for name in names_in(self._files):
+            skipped = max(0, self._read_bytes - end)
+            end += self._files.size(name)
+            if end > self._read_bytes:
+                texts = self._files.content(name)[skipped:].splitlines()
+                lines += [(text, not (skipped or number)) for number, text in enumerate(texts)]
+        self._read_bytes = end
+        return lines
+
+    def _check_start(self, process: Process, line: dict) -> None:
+        """No file is lost here, so a reader must not get the impression that one is."""
+        before = self._last_line
+        expected = {"action": "start", "previous": checksum(before) if before else None}
+        expected["revision"] = json.loads(before)["revision"] if before else 0
+        if not expected.items() <= line.items():
+            raise Violation("a start names the line before it", f"{process.name} has {line} after {before!r}")
+
     def _check_lines(self, process: Process) -> None:
-        content = self._files.content("changes.jsonl")
-        for line in map(json.loads, content[self._read_bytes :].splitlines()):
-            if line["action"] == "gap":
+        for text, begins_file in self._new_lines():
+            line = json.loads(text)
+            if begins_file or line["action"] == "start":
+                self._check_start(process, line)
+            elif line["action"] == "gap":
                 self._gaps.append(range(line["from"], line["to"] + 1))
                 process.world.reached.add("the audit log has a gap")
             else:
                 self._lines.add((line["revision"], line.get("key") or line.get("token") or line.get("member") or ""))
-        self._read_bytes = len(content)
+            self._last_line = text
         model = process.world.invariants.expected_store.model
         last_index = min(process.node.store.applied_index, model.applied_index)
         for index in range(self._checked_index + 1, last_index + 1):

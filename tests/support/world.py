@@ -61,11 +61,11 @@ class HttpWorld:
     def __init__(self, nodes, http_addrs, clocks, static_folder=None, metrics_page=None, **settings):
         if "max_connections" in settings:
             settings["limits"] = ServerLimits(settings.pop("max_connections"))
-        self._audit_logs = {}
-        if settings.pop("has_audit_logs", False):
+        self._audit_logs = settings.pop("audit_logs", {})
+        if settings.pop("has_audit_logs", False) and not self._audit_logs:
             for node_id, clock in clocks.items():
                 files = MemoryFiles()
-                self._audit_logs[node_id] = AuditLog(files, None, 0, clock.seconds, lambda: WALL_CLOCK), files
+                self._audit_logs[node_id] = AuditLog(files, node_id, None, 0, clock.seconds, lambda: WALL_CLOCK), files
         self.nodes = nodes
         self.clock = next(iter(clocks.values()))
         self.network = MemoryNetwork(self.clock)

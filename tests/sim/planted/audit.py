@@ -18,6 +18,11 @@ def audit_lines_not_synced(patcher: Patcher) -> None:
     patcher.set(RotatedFile, "_write", write)
 
 
+@bug("A process's first start does not name the last line of the process before.", needs_all_operations=True)
+def start_forgets_the_last_line(patcher: Patcher) -> None:
+    patcher.set(RotatedFile, "_find_last_line", lambda rotated: rotated._last)
+
+
 @bug("A node that has received a snapshot writes no gap.", needs_all_operations=True)
 def snapshot_leaves_no_gap(patcher: Patcher) -> None:
     patcher.set(AuditLog, "gap_in_changes", lambda log, first, last: b"")

@@ -33,7 +33,7 @@ class Applier:
     def __init__(self, files=None, log=None):
         self.files = files or MemoryFiles()
         self.store = Store()
-        self.audit = AuditLog(self.files, None, 0, lambda: 0.0, lambda: 0.0)
+        self.audit = AuditLog(self.files, "n1", None, 0, lambda: 0.0, lambda: 0.0)
         self.change_log = ChangeLog(self.audit, self.store, log or RaftLog(None, ()), lambda: "cluster", logged_index=0)
         self.audit.write_queued()
 
@@ -226,3 +226,16 @@ def test_the_ordinary_log_has_neither_keys_nor_notes():
         applier.apply(c.DeletePrefix("a/"), note="private")
     expected = f'delete_prefix {{"prefix":"a/","count":1}} by ann, at revision 2 ({TIME})'
     assert list(map(formatEvent, logged)) == [expected]
+
+
+def test_the_revision_of_the_newest_line_is_known_also_after_a_restart():
+    commands = [c.Put("k", b"1"), c.Put("k", b"1"), TOKEN, LEASE, c.Delete("k"), LOCK]
+    expected = [1, 1, 3, 3, 5, 5]
+    first = Applier()
+    assert [(first.apply(command), first.audit.line_revision)[1] for command in commands] == expected
+    log = RaftLog(None, [Entry(1, index, kind=EntryKind.NO_OP) for index in range(1, 7)])
+    second = Applier(first.files.kill(), log)
+    for command, at_least in zip(commands, expected, strict=True):
+        assert second.apply(command) == []
+        assert at_least <= second.audit.line_revision <= second.store.revision
+    assert second.audit.line_revision == 5

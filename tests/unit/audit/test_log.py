@@ -1,21 +1,25 @@
 """The audit log's files stay whole and within their limit, and say what they lack."""
 
 import errno
+import json
 from random import Random
 
 import pytest
 
 from minicloud.audit import log as log_module
-from minicloud.audit.log import STALL_S, AuditLog, Position, line_of
-from tests.support.audit_files import lines_in
+from minicloud.audit.format import checksum, piece_number
+from minicloud.audit.log import STALL_S, AuditLog, Position
+from minicloud.audit.rotation import line_of
+from tests.support.audit_files import lines_in, names_in
 from tests.support.memory_files import MachineStopped, MemoryFiles
 
 LIMIT = 8000
 NOON = 1_700_000_000.0
+DAY_S = 86400
 
 
-def open_log(files, max_bytes=LIMIT, disk_bytes=0, now=lambda: 0.0):
-    return AuditLog(files, max_bytes, disk_bytes, now, lambda: NOON)
+def open_log(files, max_bytes=LIMIT, disk_bytes=0, now=lambda: 0.0, wall_s=lambda: NOON):
+    return AuditLog(files, "n1", max_bytes, disk_bytes, now, wall_s)
 
 
 def add(log, revisions):
@@ -106,8 +110,11 @@ def test_files_that_a_shipper_holds_open_on_windows_are_rotated():
     hold_open(files)
     refuse(files, ("remove",))
     write(log, range(1, 301))
+    assert (log.problem, revisions_in(files)) == ("", list(range(1, 301))), "no piece is emptied"
+    files.before_step = None
+    write(log, range(301, 321))
     kept = revisions_in(files)
-    assert (log.problem, kept) == ("", list(range(kept[0], 301)))
+    assert kept == list(range(kept[0], 321))
     assert LIMIT * 0.7 < size_of(files) <= LIMIT
 
 
@@ -211,3 +218,157 @@ def test_after_a_power_loss_the_lines_up_to_the_position_are_there(steps):
     log.write_queued()
     assert log.synced_position.revision >= 8
     assert set(revisions_in(files)) >= set(range(1, log.synced_position.revision + 1))
+    write(log, [70])
+    check_starts(files)
+
+
+# Days and starts
+
+
+class Calendar:
+    """A wall clock that a test sets to another day."""
+
+    day = 0
+
+    def __call__(self):
+        return NOON + self.day * DAY_S
+
+
+def revisions_by_file(files):
+    found = lines_in(files, with_starts=True)
+    counts = [len(files.content(name).splitlines()) for name in names_in(files)]
+    by_file = [[found.pop(0) for _ in range(count)] for count in counts]
+    return [[line["revision"] for line in lines if line.get("action") != "start"] for lines in by_file]
+
+
+def check_starts(files):
+    before = b""
+    for name in names_in(files):
+        texts = files.content(name).splitlines()
+        assert not texts or b'"start"' in texts[0]
+        for text in texts:
+            if (line := json.loads(text))["action"] == "start":
+                assert line["previous"] == (checksum(before) if before else None)
+                assert line["revision"] == (json.loads(before)["revision"] if before else 0)
+            before = text
+
+
+def test_a_new_day_rotates_both_files_without_a_request_and_an_idle_day_adds_none():
+    files, calendar = MemoryFiles(), Calendar()
+    log = open_log(files, wall_s=calendar)
+    log.add_access({"key": "k"})
+    write(log, [1])
+    for calendar.day in (1, 2):
+        log.write_queued()
+        assert revisions_by_file(files) == [[1], []]
+        assert [bool(files.size(name)) for name in names_in(files, "access")] == [True, False]
+    write(log, [2])
+    write(log, [3])
+    assert revisions_by_file(files) == [[1], [2, 3]]
+    check_starts(files)
+
+
+@pytest.mark.parametrize(("day", "expected"), [(0, [[1, 2]]), (1, [[1], [2]]), (-1, [[1], [2]])])
+def test_a_restart_rotates_only_on_another_day(day, expected):
+    files = MemoryFiles()
+    write(open_log(files), [1])
+    files = files.kill()
+    log = open_log(files, wall_s=lambda: NOON + day * DAY_S)
+    log.write_queued()
+    assert len(names_in(files)) == len(expected)
+    write(log, [2])
+    assert revisions_by_file(files) == expected
+    assert [line["action"] for line in lines_in(files, with_starts=True)] == ["start", "put"] * 2
+    check_starts(files)
+
+
+def test_the_day_of_a_file_is_not_that_of_its_changes():
+    """A node that catches up writes lines with the times of earlier days."""
+    files = MemoryFiles()
+    log = open_log(files)
+    log.add_changes(line_of({"revision": 1, "time": "2020-01-01T00:00:00.000Z"}), 1, Position("c", 1, 1, 1))
+    log.write_queued()
+    open_log(files := files.kill()).write_queued()
+    assert names_in(files) == ["changes.jsonl"]
+
+
+@pytest.mark.parametrize(("date", "expected"), [("2023-11-14", [[1], [2, 3, 4]]), ("2023-11-13", [[1], [2, 3], [4]])])
+def test_the_files_of_0_22_are_continued(date, expected):
+    files = MemoryFiles()
+    last = line_of({"revision": 3, "time": f"{date}T01:00:00.000Z"})
+    files.put("changes-20231114221320.jsonl", b'{"revision":1}\n')
+    files.put("changes.jsonl", b'{"revision":2,"time":null}\n' + last)
+    write(open_log(files), [4])
+    assert revisions_by_file(files) == expected
+    start = lines_in(files, with_starts=True)[-2]
+    assert (start["previous"], start["revision"]) == (checksum(last), 3)
+
+
+def test_the_pieces_keep_their_order_if_the_clock_goes_back():
+    files, calendar = MemoryFiles(), Calendar()
+    log = open_log(files, wall_s=calendar)
+    for revision, calendar.day in enumerate((0, 400, 1, 2, -5), 1):
+        write(log, [revision])
+    assert revisions_by_file(files) == [[1], [2], [3], [4], [5]]
+
+
+def test_a_node_with_a_new_folder_reuses_no_name_of_a_piece():
+    folders = MemoryFiles(), MemoryFiles()
+    for files in folders:
+        write(open_log(files), range(1, 30))
+    first, second = (names_in(files)[:-1] for files in folders)
+    assert [piece_number(name, "changes") for name in first] == [piece_number(name, "changes") for name in second]
+    assert first and not set(first) & set(second)
+
+
+def test_a_start_names_the_node_and_for_changes_the_cluster():
+    files = MemoryFiles()
+    log = open_log(files)
+    log.write_queued()
+    assert size_of(files) == size_of(files, "access") == 0
+    log.add_access({"key": "k"})
+    write(log, [1])
+    start = {"time": "2023-11-14T22:13:20.000Z", "by": "(node)", "action": "start", "node": "n1", "previous": None}
+    assert lines_in(files, "access", with_starts=True)[0] == start
+    assert lines_in(files, with_starts=True)[0] == start | {"cluster": "c", "revision": 0}
+    log.add_changes(line_of({"revision": 1, "action": "put"}), 1, Position("another", 1, 1, 1))
+    log.write_queued()
+    assert [line.get("cluster") for line in lines_in(files, with_starts=True)] == ["c", None, "another", None]
+
+
+def test_each_piece_of_a_long_batch_has_its_start():
+    files = MemoryFiles()
+    write(open_log(files), range(1, 50))
+    assert len(names_in(files)) > 3
+    check_starts(files)
+
+
+@pytest.mark.parametrize("end", ["none", "stop", "crash after a rotation"])
+def test_a_start_names_the_line_before_it_although_a_shipper_has_taken_that(end):
+    """Otherwise, a reader could not tell that the taken file is missing in its archive."""
+    files, calendar = MemoryFiles(), Calendar()
+    log = open_log(files, wall_s=calendar)
+    write(log, [7])
+    last = files.content("changes.jsonl").splitlines()[-1]
+    if end == "stop":
+        log.close()
+    elif end != "none":
+        calendar.day = 1
+        log.write_queued()
+    for name in names_in(files):
+        files.remove(name)
+    if end != "none":
+        log = open_log(files := files.kill(), wall_s=calendar)
+    write(log, [8])
+    start, _ = lines_in(files, with_starts=True)
+    assert (start["previous"], start["revision"]) == (checksum(last), 7)
+
+
+@pytest.mark.parametrize("content", [b"", b"\xff\0", b"[]", b'{"revision":"x"}'])
+def test_a_damaged_note_of_the_last_line_gives_way_to_the_newest_piece(content):
+    files = MemoryFiles()
+    write(open_log(files), [1])
+    open_log(files := files.kill(), wall_s=lambda: NOON + DAY_S).write_queued()
+    files.put("last-changes", content)
+    write(open_log(files := files.kill(), wall_s=lambda: NOON + DAY_S), [2])
+    check_starts(files)

@@ -1,6 +1,7 @@
 """The audit log on a real disk."""
 
 import json
+import os
 import shutil
 import sys
 import time
@@ -19,7 +20,7 @@ REACTOR = SimpleNamespace(seconds=time.monotonic, callFromThread=lambda *_: None
 
 def run(data_dir, *keys):
     """Start and stop a thread, which gets a read of each key."""
-    thread = AuditThread(data_dir / "audit", None, data_dir, REACTOR)
+    thread = AuditThread(data_dir / "audit", "n1", None, data_dir, REACTOR)
     thread.start()
     for key in keys:
         thread.log.add_access({"action": "read", "key": key})
@@ -28,7 +29,8 @@ def run(data_dir, *keys):
 
 
 def accesses(data_dir):
-    return [json.loads(line) for line in (data_dir / "audit" / "access.jsonl").read_bytes().splitlines()]
+    texts = [text for file in sorted(data_dir.glob("audit/access*.jsonl")) for text in file.read_bytes().splitlines()]
+    return [line for line in map(json.loads, texts) if line.get("action") != "start"]
 
 
 def test_a_stop_writes_the_last_lines_into_private_files(tmp_path):
@@ -37,6 +39,19 @@ def test_a_stop_writes_the_last_lines_into_private_files(tmp_path):
     assert [line["key"] for line in accesses(tmp_path)] == ["a", "b"]
     if sys.platform != "win32":
         assert [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077] == []
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no setgid bit")
+@pytest.mark.parametrize(("of_folder", "of_files"), [(0o2750, 0o640), (0o2710, 0o600), (0o755, 0o600)])
+def test_only_a_readable_folder_with_the_setgid_bit_shares_its_files(tmp_path, monkeypatch, of_folder, of_files):
+    monkeypatch.setattr("minicloud.audit.log.MAX_DEFAULT_BYTES", 2000)
+    folder = tmp_path / "audit"
+    folder.mkdir()
+    os.chown(folder, -1, os.getegid())  # The bit needs one of the user's own groups.
+    folder.chmod(of_folder)
+    run(tmp_path, *"abcdef")
+    assert list(folder.glob("access-*.jsonl"))
+    assert {path.stat().st_mode & 0o777 for path in folder.iterdir()} == {of_files}
 
 
 def test_one_gap_stands_for_the_reads_that_restarts_have_lost(tmp_path):
@@ -54,7 +69,7 @@ def test_one_gap_stands_for_the_reads_that_restarts_have_lost(tmp_path):
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot delete a folder that is in use")
 def test_a_deleted_audit_folder_comes_back_but_not_a_deleted_data_folder(tmp_path):
     data_dir = tmp_path / "data"
-    log = AuditThread(data_dir / "audit", None, data_dir, REACTOR).log
+    log = AuditThread(data_dir / "audit", "n1", None, data_dir, REACTOR).log
     log.write_queued()
     shutil.rmtree(data_dir / "audit")
     log.add_access({"key": "a"})

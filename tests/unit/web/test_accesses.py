@@ -1,4 +1,4 @@
-"""What ``access.jsonl`` says of reads and refusals, and what no line of the audit log says."""
+"""What ``access.jsonl`` says of reads, writes and refusals, and what no line of the audit log says."""
 
 import json
 import re
@@ -14,6 +14,7 @@ from minicloud.web.routing import RouteTable
 from tests.sim.stage import elect, world_of
 from tests.support.audit_files import lines_in
 from tests.support.download import Download
+from tests.support.memory_http import Connection
 from tests.support.world import RealWorld, hold_entries, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token, rotate
 
@@ -34,6 +35,18 @@ def new_world(cluster=None, **settings):
     return world
 
 
+def new_world_with_changes():
+    """Each server uses the audit log that gets its node's changes, as in a real node."""
+    cluster = world_of(all_operations=True)
+    elect(cluster)
+    return new_world(cluster, audit_logs={each.node_id: (each.audit.log, each.disk.audit_files) for each in cluster.up})
+
+
+@pytest.fixture(autouse=True)
+def writable_folders(monkeypatch):
+    monkeypatch.setattr("tests.sim.audit.READ_ONLY_SHARE", 0)
+
+
 @pytest.fixture
 def world():
     return new_world()
@@ -44,11 +57,15 @@ def bob(world):
     return new_token(world, "bob", prefixes=["shop/"])
 
 
+def whole_lines(world, action, node="follower"):
+    return [line for line in lines_in(world.audit_files(node), "access") if line["action"] == action]
+
+
 def lines(world, node="follower"):
-    """Return the lines of a node, without their time and address."""
-    found = lines_in(world.audit_files(node), "access")
+    """Return the reads and refusals of a node, without their time, address and revision."""
+    found = [line for line in lines_in(world.audit_files(node), "access") if line["action"] != "write"]
     assert all(line.pop("time") and line.pop("address") for line in found)
-    return found
+    return [{name: value for name, value in line.items() if name != "revision"} for line in found]
 
 
 def read(by, **keys):
@@ -245,6 +262,138 @@ def test_a_line_that_was_lost_is_tried_again(world, monkeypatch):
         send(world, "GET", f"/kv/{KEY}", None)
     send(world, "GET", f"/kv/{KEY}", None)
     assert [line["action"] for line in lines_in(world.audit_files("follower"), "access")] == ["read", "gap"]
+
+
+def test_a_get_in_the_else_of_a_transaction_is_a_read(world):
+    body = body_of({"if": [{"key": KEY, "exists": False}], "else": [{"get": {"key": KEY}}]})
+    assert VALUE in send(world, "POST", "/txn", body).body
+    assert lines(world) == [read("(admin)", key=KEY)]
+
+
+HOME, STRANGE = "10.0.0.1", "10.0.0.66"
+
+
+def send_from(world, address, method, target, headers, body=None, node="follower"):
+    connection = Connection(world.servers[world.id_of(node)], world.pump, host=address)
+    connection.request(method, target, headers, body)
+    return connection.response().code
+
+
+def test_the_same_token_from_a_second_address_gets_its_own_lines(world, bob):
+    for address in (HOME, STRANGE, STRANGE, HOME):
+        assert send_from(world, address, "GET", f"/kv/{KEY}", bob) == 200
+        assert send_from(world, address, "PUT", "/kv/shop/theme", bob, b"dark") == 200
+        assert send_from(world, address, "GET", "/kv/bank", bob) == 403
+    for action in ("read", "write", "refused"):
+        assert [line["address"] for line in whole_lines(world, action)] == [HOME, STRANGE], action
+
+
+# Revisions
+
+
+def revisions(world, node="follower"):
+    return [line.get("revision") for line in whole_lines(world, "read", node)]
+
+
+@pytest.mark.parametrize("target", [f"/kv/{KEY}", f"/v1/kv/{KEY}", f"/history/{KEY}", "/kv?prefix=shop/"])
+def test_whoever_reads_a_newer_value_gets_a_new_line_but_at_most_five_in_an_hour(target):
+    world = new_world_with_changes()
+    written = []
+    for number in range(7):
+        written.append(world.put(KEY, b"%d" % number, headers=BEARER))
+        for _ in range(2):
+            assert send(world, "GET", target, None).code == 200
+    assert revisions(world) == [*written[:4], None]
+
+
+def test_a_key_has_its_own_revision_and_a_prefix_that_of_the_newest_change():
+    world = new_world_with_changes()
+    own = world.put(KEY, b"new", headers=BEARER)
+    newest = world.put("other", b"1", headers=BEARER)
+    for _ in range(2):
+        assert world.ask("POST", "/leases?ttl=1h", BEARER).code == 200  # A revision without a line.
+        for target in (f"/kv/{KEY}", "/kv?prefix=shop/"):
+            send(world, "GET", target, None)
+    assert revisions(world) == [own, newest]
+
+
+def test_the_history_of_a_deleted_key_has_the_revision_of_the_newest_change():
+    world = new_world_with_changes()
+    deleted = world.ask("DELETE", f"/kv/{KEY}", BEARER).json["revision"]
+    assert VALUE in send(world, "GET", f"/history/{KEY}", None).body
+    again = world.put(KEY, b"new", headers=BEARER)
+    send(world, "GET", f"/kv/{KEY}", None)
+    assert revisions(world) == [deleted, again]
+
+
+@pytest.mark.parametrize("node", ["leader", "follower"])
+@pytest.mark.parametrize(("method", "target"), [("GET", f"/watch?key={KEY}"), ("POST", f"/kv/{KEY}?add=1")])
+def test_a_watch_and_a_request_to_the_leader_stand_for_all_values_of_the_hour(world, method, target, node):
+    first = world.revision()
+    world.ask("GET", f"/kv/{KEY}", BEARER, node=node)
+    assert world.begin(method, target, BEARER, node=node).code == 200
+    world.put(KEY, b"new", headers=BEARER)
+    world.ask("GET", f"/kv/{KEY}", BEARER, node=node)
+    assert revisions(world, node) == [first, None]
+
+
+def test_a_polled_key_counts_once_toward_the_limit(world, monkeypatch):
+    monkeypatch.setattr(accesses, "MAX_LINES", 2)
+
+    def poll():
+        world.put("counter", b"%d" % world.revision(), headers=BEARER)
+        send(world, "GET", "/kv/counter", None)
+
+    for _ in range(3):
+        poll()
+    send(world, "GET", f"/kv/{KEY}", None)
+    poll()
+    send(world, "GET", "/kv?prefix=third/", None)
+    poll()
+    assert [line.get("key", "many" in line) for line in lines(world)] == [*["counter"] * 3, KEY, "counter", True]
+    assert revisions(world)[-1] is None
+
+
+# Writes
+
+
+def writers(world, node="follower"):
+    return [line["by"] for line in whole_lines(world, "write", node)]
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "status"),
+    [
+        ("PUT", "/kv/shop/a", 200),
+        ("PUT", "/v1/kv/shop/a", 200),
+        ("DELETE", "/kv?prefix=shop/", 200),
+        ("POST", "/locks/shop/a?ttl=1m", 200),
+        ("POST", "/leases?ttl=1m", 200),
+        ("PUT", f"/kv/shop/a?fence={KEY}:1", 412),
+    ],
+)
+def test_only_the_node_that_the_client_has_asked_has_a_line_for_a_write(world, bob, method, target, status):
+    assert send(world, method, target, None, bob).code == status
+    (line,) = whole_lines(world, "write")
+    assert line == {"time": line["time"], "by": "bob", "address": "127.0.0.1", "action": "write"}
+    assert writers(world, "leader") == ["(admin)"]
+
+
+def test_a_refusal_a_redirect_and_a_dry_run_are_no_writes(world, bob):
+    assert send(world, "PUT", "/kv/bank", None, bob).code == 403
+    assert send(world, "PUT", "/kv/shop/a?redirect", None, bob).code == 307
+    assert send(world, "POST", f"/undo?key={KEY}&dry_run", None, bob).code == 200
+    assert writers(world) == []
+
+
+def test_an_author_gets_one_line_an_hour_even_with_two_secrets(world, bob, monkeypatch):
+    monkeypatch.setattr(accesses, "HOUR_S", 3.0)
+    for headers in (bob, rotate(world, "bob", "1h"), bob):
+        assert send(world, "PUT", "/kv/shop/a", None, headers).code == 200
+    assert writers(world) == ["bob"]
+    world.pass_time(5)
+    send(world, "PUT", "/kv/shop/a", None, bob)
+    assert writers(world) == ["bob", "bob"]
 
 
 def all_routes(world):
