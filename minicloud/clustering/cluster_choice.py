@@ -123,8 +123,7 @@ class MemberReport:
     members: frozenset[str] = frozenset()  # The node ids in the responding node's configuration.
     first_member: str = ""  # The smallest node id in the responding node's cluster.
     has_quorum: bool = False
-    # Whether the node may ever have stored a key; None if its version does not report this.
-    has_stored: bool | None = None
+    has_stored: bool = True  # Whether the node may ever have stored a key.
     is_suspended: bool = False
     is_in_join_url: bool = True  # Whether we got this report by asking a URL of our join_url.
 
@@ -135,7 +134,7 @@ class MemberReport:
 
     @property
     def is_unused(self) -> bool:
-        return self.has_stored is False
+        return not self.has_stored
 
 
 def decide(own: OwnState, reports: Sequence[MemberReport], *, has_announced: bool = True) -> Decision:
@@ -225,10 +224,7 @@ def _is_related(own: OwnState, other: MemberReport) -> bool:
 
 def _can_merge(own: OwnState, other: MemberReport) -> bool:
     """Return whether the conflict between the two clusters can be resolved without an operator."""
-    if other.is_suspended or other.is_unused:
-        return True
-    is_old_version = other.has_stored is None
-    return not own.has_stored and not is_old_version
+    return other.is_suspended or other.is_unused or not own.has_stored
 
 
 def decide_member(own: OwnState, reports: Sequence[MemberReport]) -> Decision:

@@ -1,8 +1,7 @@
 """Joins what the nodes saw of each change of leader into one cause.
 
 A wrong cause is worse than none, because it sends people after healthy hardware. So each cause
-needs evidence, and a missing record proves nothing: the node may be down, may have restarted, or
-may run an older version.
+needs evidence, and a missing record proves nothing: the node may be down, or may have restarted.
 
 The records are joined by the term that ended, not by their ages: a frozen leader learns of the
 change only when it runs again.

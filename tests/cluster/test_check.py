@@ -95,7 +95,7 @@ FAILS: dict[str, Mistake] = {
     "no identity": all_of(ALONE, removing("data/identity.json")),
     "no term and vote": all_of(ALONE, removing("data/hard_state")),
     "no log": all_of(ALONE, removing("data/log")),
-    "a removed setting": setting(bootstrap_from="backup.ndjson"),
+    "an unknown setting": setting(bootstrap_from="backup.ndjson"),
 }
 
 WARNS: dict[str, Mistake] = {

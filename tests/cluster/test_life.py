@@ -67,20 +67,6 @@ def test_data_survives_a_restart(tmp_path: Path) -> None:
         assert "bootstrap is ignored: the data folder already belongs to cluster" in node.log
 
 
-def test_bootstrap_from_is_refused_and_only_a_new_node_is_told_to_restore(tmp_path: Path) -> None:
-    with nodes_in(tmp_path) as nodes:
-        new = nodes.add("new", bootstrap_expect=1, bootstrap_from="backup.ndjson").start()
-        assert new.wait() == 1
-        assert "bootstrap_from: this setting was removed" in new.log
-        assert 'cloudctl restore "backup.ndjson"' in new.log
-
-        old = nodes.add("old", bootstrap_expect=1).start().wait_ready()
-        assert old.end() == 0
-        assert old.start(MINICLOUD_BOOTSTRAP_FROM="backup.ndjson").wait() == 1
-        assert "MINICLOUD_BOOTSTRAP_FROM: this setting was removed; delete it" in old.log
-        assert "cloudctl restore" not in old.log
-
-
 def test_three_nodes_in_one_folder_form_a_cluster_and_leave_no_pid_file(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         first = nodes.add("node1", bootstrap_expect=1).start()

@@ -95,9 +95,8 @@ def _settled_usage(ctl: Invocation, revision: int) -> _Usage | None:
     while status := requests.result(node_status(ctl.session.router, ctl.options.timeout_s)):
         if not status.get("max_history_bytes"):
             return None
-        overflow_revision = status.get("history_overflow_revision", 0)
-        usage = _Usage(status.get("history_bytes", 0), status["max_history_bytes"], overflow_revision)
-        if status.get("revision", revision) >= revision and not usage.is_shrinking:
+        usage = _Usage(status["history_bytes"], status["max_history_bytes"], status["history_overflow_revision"])
+        if status["revision"] >= revision and not usage.is_shrinking:
             break
         sleep(POLL_S)
     return usage

@@ -1,8 +1,8 @@
 """Gathers data that only the other members have: their request rates, and the outages they saw.
 
 Each member measures its request rates once a second; one such measurement is a *sample*. The data
-is fetched from each member's ``/events?format=json``, which older versions serve, too. All times
-are converted to this node's wall clock.
+is fetched from each member's ``/events?format=json``. All times are converted to this node's wall
+clock.
 """
 
 from __future__ import annotations

@@ -184,7 +184,7 @@ def test_a_node_does_not_take_the_time_before_its_start_for_a_pause() -> None:
 
 
 def test_a_data_folder_of_another_cluster_is_rejected() -> None:
-    files = after_bootstrap(has_data=False).files.kill()
+    files = after_bootstrap(has_data=True).files.kill()
     again = bootstrapping(files=files)
     again.others.status = {A: status("theirs", node_id="other")}
     again.start()

@@ -203,7 +203,7 @@ def test_a_step_that_cannot_be_undone_comes_with_a_warning() -> None:
 @pytest.mark.parametrize(
     ("version", "log_format", "step"),
     [
-        ("0.29.0", None, "These versions read each other's data"),
+        ("0.29.0", 8, "These versions read each other's data"),
         ("0.30.1", 8, "These versions read each other's data"),
         ("0.31.0", 8, "These versions read each other's data"),
         ("0.31.0", 9, "may be irreversible"),
@@ -234,11 +234,6 @@ def test_a_clock_that_agrees_with_no_majority_is_named(offsets_s, wrong) -> None
     verdict = judge([node(f"n{number}", unix_time=time) for number, time in enumerate(times, start=1)])
     assert verdict.code == ("wrong_clock" if wrong else "healthy")
     assert not wrong or verdict.text == " ".join(f"The clock of {each} the other members'." for each in wrong)
-
-
-def test_no_way_back_is_promised_if_no_member_reports_its_format() -> None:
-    old = CURRENT | {"format": None}
-    assert "untested" in judge([node("n1", old), node("n2", old), node("n3", old, version="0.29.0")]).next_step
 
 
 def test_a_member_that_is_too_old_is_named_ahead_of_the_lost_quorum() -> None:

@@ -12,7 +12,7 @@ STATUS |= {"cluster_id": "c", "failed_links": {}, "commit_index": 9, "applied_in
 SILENCE = record("silence")
 CUT_OFF = record("no_majority", lost_voters={"node2": "silence", "node3": "silence"})
 RESTARTED = {"uptime_seconds": 200.0}
-OLD_VERSION = {"leader_changes": None}
+NO_RECORDS = {"leader_changes": None}
 
 
 def saw(*records):
@@ -32,17 +32,17 @@ CAUSES = {
     "hand-over": (RESTARTED, saw(record("hand_over")), "planned", "node1"),
     "full disk": (saw(record("disk_full")), saw(record("hand_over")), "disk_full", "node1"),
     "unreachable folder": (saw(record("halted")), saw(record("hand_over")), "unknown", None),
-    "full disk of an old version": ({"problem_code": "disk_full"}, saw(record("hand_over")), "unknown", None),
+    "full disk without a record": ({"problem_code": "disk_full"}, saw(record("hand_over")), "unknown", None),
     "crash": (RESTARTED, saw(record("closed_link")), "process_ended", "node1"),
-    "closed links alone": (OLD_VERSION, saw(record("closed_link")), "unknown", None),
+    "closed links alone": (NO_RECORDS, saw(record("closed_link")), "unknown", None),
     "restart alone": (RESTARTED, saw(SILENCE), "unknown", None),
     "busy": (saw(stalled("busy")), saw(SILENCE), "busy", "node1"),
     "kind of a later version": (saw(stalled("new")), saw(SILENCE), "unknown", None),
     "network": (saw(CUT_OFF), saw(SILENCE), "network", None),
     "short stall": (saw(CUT_OFF | {"stall_ms": 300}), saw(SILENCE), "unknown", None),
     "leader missed nobody": (saw(record("newer_term")), saw(SILENCE), "unknown", None),
-    "leader of an old version": (OLD_VERSION, saw(SILENCE), "unknown", None),
-    "followers of an old version": (saw(CUT_OFF), OLD_VERSION, "unknown", None),
+    "leader without records": (NO_RECORDS, saw(SILENCE), "unknown", None),
+    "followers without records": (saw(CUT_OFF), NO_RECORDS, "unknown", None),
     "absent followers": (saw(CUT_OFF), saw(record("silence", was_absent=True)), "unknown", None),
     "slow followers": (saw(CUT_OFF), saw(stalled("disk")), "slow_disk", "node2"),
     "slower followers": (
@@ -162,7 +162,7 @@ WARNINGS = {
     "stalls beside a slow disk": ([stalls(), SLOW_SYNCS], ["slow_disk", "stalling"]),
     "timeouts that fit": ([timeouts(1000, 5000), timeouts(100, 3000)], []),
     "short timeout": ([timeouts(1000, 5000), timeouts(100, 2999), SLOW_SYNCS], ["unequal_timeouts", "slow_disk"]),
-    "polled node of 0.14": ([timeouts(1000, 5000), dict.fromkeys(["pace", "heartbeat_ms", "election_timeout_ms"])], []),
+    "unknown timeouts": ([timeouts(1000, 5000), dict.fromkeys(["pace", "heartbeat_ms", "election_timeout_ms"])], []),
 }
 """The fields of node1, of the leader node2 and of node3, and the warnings that they raise."""
 

@@ -88,12 +88,9 @@ class Introducing:
         return ""
 
 
-def test_both_sides_learn_the_others_process_and_link_with_a_version_that_names_none():
+def test_both_sides_learn_the_others_process():
     ours, theirs, _ = shake(dialler(clone_detector=Introducing("one")), acceptor(clone_detector=Introducing("other")))
     assert (ours.remote.process_id, theirs.remote.process_id) == ("other", "one")
-    new, old = dialler(clone_detector=Introducing("one")), acceptor()
-    challenge = old.receive(replace(new.hello, introduction=None)).line  # it ignores the field
-    assert isinstance(old.receive(new.receive(challenge).line), Complete)
 
 
 @pytest.mark.parametrize("change", [{"process_id": "x"}, {"addresses": None}, {"acknowledged": (3, 8, 5)}])
