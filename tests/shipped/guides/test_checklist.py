@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-
 from tests.shipped.guides.answering import answering
 from tests.shipped.guides.nginx import program
 from tests.shipped.guides.production_operator import (
