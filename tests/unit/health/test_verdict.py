@@ -1,7 +1,7 @@
 """The verdict on a cluster, from made-up documents. tests/cluster/test_verdicts.py breaks real clusters."""
 
 import ast
-from typing import Any
+from typing import Any, get_type_hints
 
 import pytest
 from attrs import evolve
@@ -294,8 +294,10 @@ def test_a_field_of_another_type_is_unknown_and_spoils_no_other() -> None:
     assert (status.max_store_bytes, status.state) == (9, "Leader")
 
 
-def test_the_verdicts_see_every_field_and_no_default_claims_anything() -> None:
-    assert ReportedStatus.__struct_fields__ == RaftStatusDocument.__struct_fields__
+def test_the_verdicts_read_only_fields_that_a_node_sends_and_no_default_claims_anything() -> None:
+    sent = get_type_hints(RaftStatusDocument)
+    for name, kind in get_type_hints(ReportedStatus).items():
+        assert kind in (sent[name], sent[name] | None), name
     assert [name for name in ReportedStatus.__struct_fields__ if getattr(silent("n1").status, name)] == []
 
 
