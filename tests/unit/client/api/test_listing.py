@@ -1,8 +1,11 @@
 """Listings: requests, parsed responses, and pages from the real HTTP routes."""
 
+import inspect
 import json
+import re
 
 import pytest
+from twisted.internet.defer import Deferred
 
 from minicloud.client import ErrorResponse, InvalidResponse, Item, Page, Unavailable
 from minicloud.client.requests import MAX_RESPONSE_BYTES
@@ -63,6 +66,23 @@ def test_count_sends_its_arguments_as_a_query(network: Network, options, query) 
 
 
 # Responses
+
+
+@pytest.mark.parametrize("method", ["count", "page", "pages", "list", "history", "history_page"])
+def test_every_argument_of_a_listing_changes_its_request(network: Network, method) -> None:
+    empty = {"items": [], "versions": [], "forgotten": [], "count": 0, "revision": 9, "next_cursor": None}
+    network.serve(A, always=document(empty))
+    function = getattr(network.client(A), method)
+
+    async def request_for(**arguments):
+        called = function(**arguments)
+        await (anext(called, None) if hasattr(called, "__anext__") else called)
+        return re.sub("timeout=[^&]*", "", network.seen[-1].uri)
+
+    plain = network.result(Deferred.fromCoroutine(request_for()))
+    for name, parameter in inspect.signature(function).parameters.items():
+        example = True if parameter.annotation == "bool" else "7" if parameter.annotation.startswith("str") else 7
+        assert network.result(Deferred.fromCoroutine(request_for(**{name: example}))) != plain, f"{name} is dropped"
 
 
 def test_a_page_is_parsed(network: Network) -> None:
