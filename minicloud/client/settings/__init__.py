@@ -10,4 +10,6 @@ instance of it. These modules keep the instance up to date:
 - ``callbacks`` calls the program's ``on_change``.
 - ``cache`` saves the last valid keys, and ``reporting`` publishes one of the ``records`` that
   ``cloudctl rollout`` reads. ``cloudctl run`` uses ``cache`` and ``records``, too.
+- ``crashes`` keeps a service's last crash, also for ``cloudctl run``. ``program_errors`` decides
+  which exceptions are crashes.
 """

@@ -34,6 +34,22 @@ class Records:
         key = f"rollout/{service}/lock/{folder}/{name}"
         await self.kv.put(key, json.dumps({**record, "state": state, **fields}), ttl=60)
 
+    def remember(self, name: str, **fields: object) -> None:
+        self._put_last(f"instances/{name}", {"revision": 1, "passed_id": "1:1"} | fields)
+
+    def crash(self, name: str, **fields: object) -> None:
+        crash = {"instance": name, "reason": CRASHED["reason"], "revision": 1, "first_revision": 1}
+        self._put_last("crash", crash | fields)
+
+    def _put_last(self, name: str, fields: dict) -> None:
+        value = json.dumps({"prefixes": ["shop/"]} | fields)
+        self.network.result(self.kv.put(f"rollout/shop/lock/last/{name}", value, ttl=3600))
+
+    def keys(self) -> list[str]:
+        return [
+            item.key.removeprefix("rollout/shop/lock/") for item in self.network.result(self.kv.page("rollout/")).items
+        ]
+
     def now(self, *arguments: str, **fields: object) -> None:
         self.network.result(self.write(*arguments, **fields))
 
@@ -116,6 +132,75 @@ def test_after_a_crash_a_wait_lasts_until_a_successor_has_passed(records: Record
     assert cloudctl("rollout", "shop", "--wait", "1m").status == 0
 
 
+@pytest.mark.parametrize(
+    ("arguments", "status"),
+    [(("shop",), 6), (("shop", "--expect", "1"), 0), (("shop", "--expect", "2"), 6), ((), 0)],
+)
+def test_a_lost_instance_is_named_and_holds_up_a_wait_without_expect(records, cloudctl, arguments, status) -> None:
+    records.now("web1", "current", newest_id="2:1", **CONFIRMED)
+    records.remember("web2")
+    done = cloudctl("rollout", *arguments, "--wait", "2s")
+    assert (done.status, "The wait has ended" in done.err) == (status, status == 6)
+    assert done.out.decode().splitlines()[2] == "shop\tweb2\tlost\t1\t\t"
+    assert "web2 (revision 1) is lost" in done.err
+    assert ("--forget" in done.err) == ("--expect N" in done.err) == ("--expect" not in arguments)
+
+
+def test_expect_excuses_only_lost_instances(records: Records, cloudctl: Cloudctl) -> None:
+    records.now("web1", "current", **CONFIRMED)
+    records.now("web2", "waiting", **CONFIRMED)
+    records.remember("web3", revision=0)
+    done = cloudctl("rollout", "shop", "--expect", "1", "-o", "json")
+    lost = json.loads(done.out)["services"][0]["instances"][2]
+    assert (done.status, lost["state"], lost["revision"], lost["may_lack_changes"]) == (6, "lost", None, True)
+
+
+@pytest.mark.parametrize(
+    ("crash", "arguments", "status"),
+    [
+        ({}, ("shop",), 4),
+        ({}, ("shop", "--expect", "1"), 0),
+        ({}, ("shop", "--expect", "2"), 4),
+        ({"has_successor": True}, ("shop",), 0),
+        ({"has_successor": True, "is_repeated": True}, ("shop", "--expect", "1"), 4),
+        ({"is_repeated": True}, (), 0),
+    ],
+)
+def test_a_crash_is_named_and_may_fail_a_wait_at_its_end(records, cloudctl, crash, arguments, status) -> None:
+    records.now("web1", "current", **CONFIRMED)
+    records.crash("web2", **crash)
+    done = cloudctl("rollout", *arguments, "--wait", "2s", "-o", "table")
+    assert (done.status, "The wait has ended" in done.err) == (status, status == 4)
+    assert done.err.count("web2 has crashed with revision 1: the program ended with status 1.") == 1
+    assert b"crashed" in done.out
+
+
+def test_scripts_see_a_crashed_instance_as_stopped(records: Records, cloudctl: Cloudctl) -> None:
+    records.crash("web1", revision=5, first_revision=3)
+    done = cloudctl("rollout", "shop", "-o", "plain")
+    assert done.out.decode().splitlines()[1].split("\t")[1:4] == ["web1", "stopped", "5"]
+    assert "began with revision 3" in done.err
+    (found,) = json.loads(cloudctl("rollout", "shop", "-o", "json").out)["services"][0]["instances"]
+    assert (found["state"], found["crash"]["first_revision"]) == ("stopped", 3)
+    assert "the service shop has" in cloudctl("status").err
+
+
+def test_only_a_writer_may_forget_and_only_lost_or_crashed_instances(records, cloudctl, tmp_path) -> None:
+    records.now("web1", "current", **CONFIRMED)
+    records.now("web3", "stopped", **CRASHED)
+    records.remember("web1")
+    records.remember("web2")
+    records.crash("web3")
+    reader = token_file(cloudctl, tmp_path, "reader", "--prefix", "shop/", "--read-prefix", "rollout/shop/")
+    writer = token_file(cloudctl, tmp_path, "writer", "--prefix", "rollout/shop/")
+    before = records.keys()
+    assert cloudctl("rollout", "shop", "--forget", "web2", "--token-file", reader).status == 1
+    done = cloudctl("rollout", "shop", "--forget", "web2", "--forget", "web1")
+    assert (done.status, "no lost or crashed instance web1" in done.err, records.keys()) == (3, True, before)
+    assert cloudctl("rollout", "shop", "--forget", "web2", "--forget", "web3", "--token-file", writer).status == 0
+    assert records.keys() == ["instances/web1", "last/instances/web1"]
+
+
 def test_after_a_failure_a_wait_lasts_until_no_instance_will_be_stopped(records: Records, cloudctl: Cloudctl) -> None:
     records.later(1, "web1", "on_trial", **FAILED)
     records.later(1, "web2", "waiting", **TYPO)
@@ -196,7 +281,7 @@ def test_json_has_the_same_facts(records: Records, cloudctl: Cloudctl) -> None:
 @pytest.mark.parametrize(
     ("state", "options", "status", "message"),
     [
-        ("current", (), 0, "have passed on 1 instance."),
+        ("current", (), 0, "have passed on 1 of 1 instances that report."),
         ("current", ("--expect", "2"), 6, "have passed on 1 of the 2 expected instances."),
         ("starting", (), 6, "have passed on 0 of 1 instance so far."),
         ("stopped", (), 3, "if it runs with --service shop."),
@@ -248,6 +333,7 @@ def test_a_token_without_the_right_gets_an_error_and_no_remark(records, cloudctl
 
 def test_a_wait_ignores_what_was_checked_before_it_and_shows_the_progress(records: Records, cloudctl: Cloudctl) -> None:
     records.now("web1", "failed", **FAILED)
+    records.remember("web1")
     records.later(1, "web1", "on_trial")
     records.later(2, "web1", "current")
     done = cloudctl("rollout", "shop", "--wait", "1m", "--expect", "1")
@@ -284,6 +370,8 @@ def test_a_wait_lasts_through_an_outage(records: Records, network: Network, clou
     [
         ("rollout", "shop/"),
         ("rollout", "--expect", "3"),
+        ("rollout", "--forget", "web1"),
+        ("rollout", "shop", "--forget", "web1", "--wait", "1m"),
         ("run", "shop/", "--service", "shop/", "--", "python"),
         ("run", "shop/", "--service", "x" * 600, "--", "python"),
         ("run", "shop/", "--service", "shop", "--rolling", "lock", "--", "python"),

@@ -13,7 +13,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from minicloud.client import Item, NotFound, NotKept, Page, PreconditionFailed, Unavailable
+from minicloud.client import Item, NotFound, NotKept, Page, PreconditionFailed, PutResult, Unavailable
 from minicloud.client.errors import ProblemDetails
 from minicloud.client.settings.prefix_reader import PrefixReader, PrefixState
 
@@ -173,13 +173,16 @@ class SimulatedClient:
     def lock(self, name: str, ttl: float, *, value: str) -> Lock:
         return Lock(self._process, value, ttl)
 
-    async def put(self, key, value, *, ttl, if_revision=None, if_absent=False) -> None:
+    async def put(self, key, value, *, ttl, if_revision=None, if_absent=False, fence=None) -> PutResult:
         await self._process.travel()
         if self._store.is_full:
             raise Unavailable((), timed_out=False)
         self._check(key, if_revision, if_absent)
+        is_new = key not in self._store.keys
         self._store.put(key, value.encode() if isinstance(value, str) else value, ttl)
+        result = PutResult(key, self._store.revision, is_new)
         await self._process.travel()
+        return result
 
     async def delete(self, key, *, if_revision=None) -> SimpleNamespace:
         await self._process.travel()

@@ -27,6 +27,8 @@ def test_the_examples(what):
             "needs_attention": service.needs_attention,
             "states": [instance.state for instance in service.instances],
         }
+        | ({"missed": [instance.name for instance in service.missed]} if service.missed else {})
+        | ({"crash": [service.crash.instance, service.crash.first_revision]} if service.crash else {})
         for service in services_in(items_of(what))
     ]
     assert found == EXAMPLES[what]["services"]
