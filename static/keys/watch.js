@@ -80,8 +80,7 @@ async function readStream(own) {
     timer = setTimeout(() => own.abort(), SILENCE_MS);
   };
   endIfSilent();
-  const path = scope() ? `watch?${new URLSearchParams({ prefix: scope() })}` : "watch";
-  const response = await request(path, { headers: position === null ? {} : { "Last-Event-ID": position }, signal: own.signal });
+  const response = await requestStream(own.signal);
   reloadAfterFailure();
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let [rest, second, received] = ["", 0, 0];
@@ -99,6 +98,19 @@ async function readStream(own) {
     if (received <= MAX_CHARACTERS) continue;
     position = null;
     return own.abort();
+  }
+}
+
+/** Asks for no values, because the audit log would count them as read. A proxy may choose a node of 0.22, which refuses that. */
+async function requestStream(signal) {
+  const headers = position === null ? {} : { "Last-Event-ID": position };
+  const query = scope() ? { prefix: scope() } : {};
+  const ask = (more) => request(`watch?${new URLSearchParams({ ...query, ...more })}`, { headers, signal });
+  try {
+    return await ask({ keys_only: true });
+  } catch (error) {
+    if (error instanceof ErrorResponse && error.document.unknown_parameter === "keys_only") return ask({});
+    throw error;
   }
 }
 

@@ -74,6 +74,12 @@ def test_the_objects_refer_to_each_other() -> None:
     assert f"--uid {POD['securityContext']['runAsUser']} " in (TOP / "Dockerfile").read_text(encoding="utf-8")
 
 
+def test_the_audit_log_is_on_and_in_the_volume() -> None:
+    variables = {each["name"]: each.get("value") for each in CONTAINER["env"]}
+    (volume,) = [each for each in CONTAINER["volumeMounts"] if each["name"] == "data"]
+    assert variables["MINICLOUD_AUDIT_DIR"].startswith(volume["mountPath"] + "/")
+
+
 class Pods(Cluster):
     """Does the work of the kubelet and of DNS."""
 

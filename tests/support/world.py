@@ -116,8 +116,8 @@ class HttpWorld:
             self.pump()
         raise AssertionError(f"this did not happen: {what}")
 
-    def connect(self, role="leader"):
-        self.connections.append(Connection(self.servers[self.id_of(role)], self.pump))
+    def connect(self, role="leader", address="127.0.0.1"):
+        self.connections.append(Connection(self.servers[self.id_of(role)], self.pump, address))
         return self.connections[-1]
 
     def ask(self, method, target, headers=(), body=None, node="leader", **options):
@@ -128,9 +128,9 @@ class HttpWorld:
         check_documented(method, target, bool(body) and not is_empty_chunked, response)
         return response
 
-    def begin(self, method, target, headers=(), body=None, node="leader"):
+    def begin(self, method, target, headers=(), body=None, node="leader", address="127.0.0.1"):
         """Send a request, and let time pass until the response begins. Return only the beginning of a stream."""
-        connection = self.connect(node)
+        connection = self.connect(node, address)
         connection.request(method, target, headers, body)
         step_s = TURN_S
         for _ in range(MAX_PUMPS):

@@ -268,3 +268,11 @@ def test_a_prefix_of_none_means_all_keys(network: Network) -> None:
     network.serve(A, stream(put("k", 7, "7"), ends=False))
     assert seen(network, network.client(A).watch(None), 1) == [("put", "k", 7)]
     assert "prefix" not in repr(network.seen[0])
+
+
+@pytest.mark.parametrize("keys_only", [False, True])
+def test_keys_only_is_sent_only_if_it_was_asked_for_and_again_when_resuming(network: Network, keys_only: bool) -> None:
+    network.serve(A, stream(put("k", 7, "7")))
+    network.serve(B, stream(put("k", 8, "8"), ends=False))
+    seen(network, network.client(A, B).watch("k", keys_only=keys_only), 2)
+    assert ["keys_only" in request.uri for request in network.seen] == [keys_only] * 2

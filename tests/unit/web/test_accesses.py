@@ -14,9 +14,9 @@ from minicloud.web.routing import RouteTable
 from tests.sim.stage import elect, world_of
 from tests.support.audit_files import lines_in
 from tests.support.download import Download
-from tests.support.memory_http import Connection
 from tests.support.world import RealWorld, hold_entries, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token, rotate
+from tests.unit.web.watchers import Watcher
 
 KEY = "shop/password"
 VALUE = b"7391846205"  # A number, so that ``add`` shows it, too.
@@ -120,6 +120,8 @@ WITHOUT_VALUES = [
     ("GET", "/kv/missing", None),
     ("GET", "/kv?keys_only", None),
     ("GET", "/kv?count", None),
+    ("GET", "/kv?keys_only&delimiter=/", None),
+    ("GET", "/watch?keys_only&initial", None),
     ("GET", "/history?keys_only&previous", None),
     ("GET", "/v1/kv/?keys", None),
     ("GET", "/locks", None),
@@ -273,17 +275,11 @@ def test_a_get_in_the_else_of_a_transaction_is_a_read(world):
 HOME, STRANGE = "10.0.0.1", "10.0.0.66"
 
 
-def send_from(world, address, method, target, headers, body=None, node="follower"):
-    connection = Connection(world.servers[world.id_of(node)], world.pump, host=address)
-    connection.request(method, target, headers, body)
-    return connection.response().code
-
-
 def test_the_same_token_from_a_second_address_gets_its_own_lines(world, bob):
     for address in (HOME, STRANGE, STRANGE, HOME):
-        assert send_from(world, address, "GET", f"/kv/{KEY}", bob) == 200
-        assert send_from(world, address, "PUT", "/kv/shop/theme", bob, b"dark") == 200
-        assert send_from(world, address, "GET", "/kv/bank", bob) == 403
+        assert world.begin("GET", f"/kv/{KEY}", bob, None, "follower", address).code == 200
+        assert world.begin("PUT", "/kv/shop/theme", bob, b"dark", "follower", address).code == 200
+        assert world.begin("GET", "/kv/bank", bob, None, "follower", address).code == 403
     for action in ("read", "write", "refused"):
         assert [line["address"] for line in whole_lines(world, action)] == [HOME, STRANGE], action
 
@@ -352,6 +348,44 @@ def test_a_polled_key_counts_once_toward_the_limit(world, monkeypatch):
     poll()
     assert [line.get("key", "many" in line) for line in lines(world)] == [*["counter"] * 3, KEY, "counter", True]
     assert revisions(world)[-1] is None
+
+
+# Delimiters
+
+
+def test_a_listing_with_a_delimiter_does_not_stand_for_one_without(world):
+    for query in ("&delimiter=/", "&delimiter=/", "&delimiter=s", ""):
+        assert send(world, "GET", f"/kv?prefix=shop/{query}", None).code == 200
+    expected = [{"delimiter": "/"}, {"delimiter": "s"}, {}]
+    assert lines(world) == [read("(admin)", prefix="shop/", **each) for each in expected]
+
+
+def test_a_prefix_that_is_cut_or_replaces_a_search_text_has_no_delimiter(world, bob):
+    send(world, "GET", f"/kv?prefix={'k' * 200}/deeper/&delimiter=/", None)
+    send(world, "GET", "/kv?prefix_in_header&delimiter=/", None, bob | {"Minicloud-Prefix": "shop/db/"})
+    assert lines(world) == [read("(admin)", prefix="k" * 200 + "…"), read("bob", prefix="shop/")]
+
+
+def test_a_watch_without_values_gets_no_line_in_the_next_hour_either(world, monkeypatch):
+    monkeypatch.setattr(accesses, "HOUR_S", 3.0)
+    watcher = Watcher(world, "?keys_only", "follower", BEARER)
+    world.pass_time(5)
+    world.put(KEY, b"new", headers=BEARER)
+    assert watcher.until(1)
+    assert lines(world) == []
+
+
+# Changes
+
+
+@pytest.mark.parametrize("node", ["leader", "follower"])
+def test_a_restore_has_its_note(node):
+    world = new_world_with_changes()
+    backup = Download(world, headers=BEARER, path="/raft/backup").body()
+    headers = BEARER | {"Content-Type": "application/x-ndjson", "Minicloud-Note": "ticket%209"}
+    assert world.ask("POST", "/raft/restore?replace", headers, backup, node=node).code == 200
+    last = lines_in(world.audit_files(node))[-1]
+    assert (last["action"], last["note"]) == ("restore", "ticket 9")
 
 
 # Writes

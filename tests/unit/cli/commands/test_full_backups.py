@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.client import Unauthorized
-from tests.support.scripted_servers import Network, problem
+from tests.support.scripted_servers import Network, problem, raw
 from tests.support.world import WALL_CLOCK, RealWorld
 from tests.unit.cli.in_process import SERVER, Cloudctl, answer
 from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
@@ -187,3 +187,9 @@ def test_after_a_restore_the_history_says_that_earlier_versions_are_gone(
     assert cloudctl("put", "app/a", "2").status == cloudctl("put", "app/new", "1").status == 0
     assert gaps("app/") == gaps("app/a", "--since", "1h") == [("app/a", restored)]
     assert gaps("app/", "--since", "3s") == gaps("app/", "--since", str(restored)) == []
+
+
+def test_a_restore_sends_its_note(network: Network, cloudctl: Cloudctl, tmp_path: Path) -> None:
+    network.serve(SERVER, always=raw(200, b'{"restored":1,"revision":9}'))
+    assert cloudctl("restore", backup_with(tmp_path), "-m", "ticket 9").status == 0
+    assert network.seen[-1].headers["minicloud-note"] == "ticket%209"

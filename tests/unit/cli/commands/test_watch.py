@@ -222,3 +222,10 @@ def test_a_failover_and_a_slow_program_are_no_outage(network: Network, cloudctl:
     monkeypatch.setattr(watch, "in_thread", lambda *_: deferLater(network.clock, 12, lambda: 0))
     network.serve(SERVER, EVENT, NO_LEADER, always=live_stream(network, {10: change(9) * 100}, heartbeat_s=5))
     assert cloudctl("watch", "--count", "2", "--", sys.executable).err == ""
+
+
+def test_keys_only_shows_no_values(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> None:
+    simulated_cluster(network, monkeypatch).put("k", b"value")
+    assert cloudctl("watch", "--initial", "--keys-only", "--count", "1").out == b"put\tk\n"
+    refused = cloudctl("watch", "--keys-only", "--", sys.executable)
+    assert (refused.status, "would get empty values" in refused.err) == (2, True)

@@ -17,9 +17,9 @@ def encoded_keys(monkeypatch):
     keys = []
     encode = watch._event
 
-    def note_and_encode(node, change, ends_revision):
+    def note_and_encode(node, keys_only, change, ends_revision):
         keys.append(change.key)
-        return encode(node, change, ends_revision)
+        return encode(node, keys_only, change, ends_revision)
 
     monkeypatch.setattr(watch, "_event", note_and_encode)
     return keys
@@ -108,3 +108,21 @@ def test_the_oldest_batches_make_room():
     large = bytes(10 * ENTRY_BYTES)
     batches.put("d", large, valid_until=1)
     assert [batches.get(name, now=0) for name in "bcd"] == [None, None, large]
+
+
+def test_a_watcher_with_keys_only_gets_the_same_events_without_their_values(world):
+    world.put("listed", b"secret")
+    queries = ["?initial", "?initial&keys_only", "?initial"]
+    watchers = [Watcher(world, query) for query in queries]
+    one_key = Watcher(world, "?key=listed&initial&keys_only")
+    world.put("text", b"secret")
+    world.put("bytes", b"\xffsecre")
+    world.ask("DELETE", "/kv/text")
+    whole, bare, whole_again = (watcher.until(5) for watcher in watchers)
+    assert whole == whole_again
+    assert one_key.until(2) == bare[:2]
+    for name, _, data in whole:
+        if name == "put":
+            assert data.pop("value", None) or data.pop("value_base64")
+            data["size_bytes"] = 6
+    assert bare == whole
