@@ -47,10 +47,18 @@ def test_an_outdated_or_missing_plan_writes_nothing(cloudctl, world, command, ke
     world.put(key, b"9")
     before = state(world)
     refused = cloudctl(*command.split(), "--if-plan", plan, "--yes")
-    assert (refused.status, "review them again" in refused.err) == (4, True)
+    assert (refused.status, "the keys or the options differ" in refused.err) == (4, True)
     assert cloudctl(*command.split(), "--if-plan", "", "--yes").status == 2
     assert cloudctl(*command.split(), "--if-plan", "null", "--yes").status in (1, 2)
     assert state(world) == before
+
+
+def test_a_plan_of_other_options_is_refused_with_that_cause(cloudctl, world):
+    world.put("staging/host", b"db")
+    plan = plan_of(cloudctl, "copy staging/ new/")
+    refused = cloudctl("copy", "staging/", "new/", "--exclude", "host", "--if-plan", plan, "--yes")
+    assert (refused.status, "the keys or the options differ" in refused.err) == (4, True)
+    assert "has changed" not in refused.err
 
 
 def test_a_plan_does_not_fit_an_edited_file_even_if_that_changes_nothing(cloudctl, world, tmp_path):
