@@ -8,7 +8,7 @@ import pytest
 from minicloud.http.problems import Problem
 from minicloud.kv.commands import Abandon, Edit, Expire, RevokeToken, Rewrite
 from minicloud.web.request import KvRequest
-from minicloud.web.rights import authorize
+from minicloud.web.rights import authorize, only_administrator
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import session_id
 from tests.sim.stage import settle
@@ -33,7 +33,7 @@ def stage():
 
 
 def assert_forbidden(response, right, case):
-    assert response.code == 403, (case, response)
+    assert response.code == 403, f"the route's rights= must refuse {case}, with a check from web/rights.py: {response}"
     if case.target.startswith("/v1/"):
         assert re.match(rb"Permission denied: The token '\w+' may not " + WORDS[right], response.body), (case, response)
     else:
@@ -46,7 +46,18 @@ def assert_no_leak(response, case):
 
 
 def test_every_route_that_needs_a_token_has_cases():
-    assert sorted(route for route, cases in CASES.items() if cases) == GUARDED
+    assert sorted(route for route, cases in CASES.items() if cases) == GUARDED, (
+        "add requests for each new route to CASES in guarded_routes.py"
+    )
+
+
+@pytest.mark.parametrize("route", GUARDED)
+def test_a_route_for_applications_declares_its_rights(route):
+    declared = DECLARED[route]
+    if declared.access is Access.READER or any(case.right != "admin" for case in CASES.get(route, ())):
+        assert declared.rights is not only_administrator, (
+            f"{route} refuses every application's token: add rights= to its @route, with a check from web/rights.py"
+        )
 
 
 @pytest.fixture(params=["app", pytest.param("mixed", marks=pytest.mark.thorough)])

@@ -10,8 +10,9 @@ from werkzeug.routing import MapAdapter
 from minicloud.http.problems import Problem
 from minicloud.web.app import Site
 from minicloud.web.middleware.access import AccessControl
+from minicloud.web.rights import reads_key
 from minicloud.web.route_config import WebSettings
-from minicloud.web.routing import Access, RouteTable
+from minicloud.web.routing import Access, RouteTable, route
 from tests.support.documented import description
 
 
@@ -24,6 +25,12 @@ def test_a_route_without_a_declaration_is_closed():
         with pytest.raises(Problem) as caught:
             AccessControl(settings, node=None).check_access(access, {b"authorization": b"Bearer t"})
         assert caught.value.code == "closed"
+
+
+@pytest.mark.parametrize("access", [Access.OPEN, Access.MEMBER])
+def test_rights_that_would_never_be_checked_are_refused(access):
+    with pytest.raises(ValueError, match=r"GET /new has rights.*Declare Access.READER"):
+        route("GET", "/new", access, rights=reads_key)
 
 
 def test_klein_calls_the_functions_of_the_routes(make_scripted, monkeypatch):
