@@ -30,7 +30,7 @@ try:
 except ImportError:  # releases up to 0.9
     from minicloud.node.snapshots.snapshots import RestoredStore, payloads_of
 
-FORMATS = {"0.4": 6, "0.5": 7, "0.6": 8, "0.21": 9}
+FORMATS = {"0.4": 6, "0.5": 7, "0.6": 8, "0.21": 9, "0.22": 10}
 """The newest format of each release that has a recording."""
 
 KEYS = ("a", "ab", "a/1", "a/2", "a/b/1", "a/b/2", "ab/1", "b/1", "c/1", "/d/1")
@@ -193,6 +193,16 @@ def _token_change(random: Random, store: Store) -> dict:
     )
 
 
+def _lock_change(random: Random) -> dict:
+    """Return a command on a lock. The other commands then meet held locks, also deletes by prefix."""
+    key = random.choice(KEYS)
+    ticket = f"ticket{random.randrange(3)}"
+    acquire = {"type": "acquire", "key": key, "value": "MQ==", "ttl_ms": 60_000, "ticket": ticket}
+    clean_up = {"type": "delete_prefix", "prefix": random.choice(PREFIXES)}
+    retryable = {"type": "keyed", "id": f"clean{random.randrange(30)}", "fingerprint": "", "command": clean_up}
+    return random.choice((acquire, acquire, acquire, clean_up, retryable))
+
+
 def _commands(random: Random, store: Store, format: int, has_bulk: bool) -> Iterator[dict]:
     """Yield commands that fit the store as it is by then."""
     yield {"type": "set_rule", "prefix": "", "versions": 3, "age_ms": 10**9}
@@ -212,6 +222,8 @@ def _commands(random: Random, store: Store, format: int, has_bulk: bool) -> Iter
             yield _import_or_token(random, store, format)
         if format >= 9 and number % 4 == 0:
             yield _token_change(random, store)
+        if format >= 10 and number % 3 == 0:
+            yield _lock_change(random)
         yield _command(random, store)
 
 

@@ -31,6 +31,7 @@ RELEASES = {
     "0.19": "e8952060",
     "0.20": "7986eabb",
     "0.21": "945f390e",
+    "0.22": "16b53fbe",
 }
 """The commit of each release."""
 

@@ -37,6 +37,8 @@ def write_keys(node: Node, prefix: str) -> None:
     then = [{"put": {"key": f"{prefix}/tree/{name}", "value": name}} for name in "ab"]
     txn = {"if": [{"key": f"{prefix}/text", "exists": True}], "then": [*then, {"add": {"key": f"{prefix}/sum"}}]}
     assert node.ask("POST", "/txn", json.dumps(txn).encode(), **JSON).json()["succeeded"]
+    node.succeed("POST", f"/locks/{prefix}/jobs/lock?ttl=1000h&ticket=holder")
+    node.succeed("DELETE", f"/kv?prefix={prefix}/jobs/")  # Up to format 10, this frees that lock.
     node.succeed("DELETE", f"/kv?prefix={prefix}/tree/a")
     line = json.dumps({"key": f"{prefix}/imported", "value": "1"}).encode()
     imported = node.ask("POST", "/kv", line, Content_Type="application/x-ndjson", Idempotency_Key=f"import-{prefix}")
@@ -50,6 +52,7 @@ def write_keys(node: Node, prefix: str) -> None:
     queue = f"/locks/{prefix}/queued?ttl=1000h&wait=0&ticket="
     node.succeed("POST", queue + "holder")
     assert node.ask("POST", queue + "first").json()["queued"]
+    assert node.ask("PUT", f"/kv/{prefix}/queued", b"never").status == 409
 
 
 def post(node: Node, target: str, document: object, **headers: str) -> Any:
@@ -99,13 +102,15 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
 
 
 def write_tokens(admin: Node, prefix: str) -> dict[str, str]:
-    """Create a token with read prefixes, and one for backups. Edit and rotate the first. Return the secrets.
+    """Create a token with read prefixes, one for backups and one for an administrator. Edit and rotate the first.
 
+    Return the secrets.
     ``heir`` is the first token's new secret. In releases up to 0.20, it belongs to a token that replaces the first.
     """
     rights = {
         "mixed": {"prefixes": [f"{prefix}/run/", f"{prefix}/empty"]},
         "backup": {"backup": True},
+        "admin": {"admin": True},
     }
     secrets = {}
     for name, fields in rights.items():
