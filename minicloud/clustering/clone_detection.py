@@ -23,7 +23,7 @@ from twisted.logger import Logger
 from minicloud.clustering.foreign_clusters import ForeignClusters
 from minicloud.clustering.only_voter import OnlyVoterCheck
 from minicloud.node.conditions import NodeCondition
-from minicloud.node.node import Node
+from minicloud.node.control import NodeControl
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.progress import Acknowledged
 from minicloud.storage.errors import DiskUnavailable, StorageError
@@ -69,18 +69,19 @@ class NodeCloneDetector:
     def __init__(
         self,
         process_id: str,
-        node: Node,
+        control: NodeControl,
         storage: Storage,
         foreign_clusters: ForeignClusters,
         only_voter: OnlyVoterCheck,
         on_excluded: Callable[[], object],
     ) -> None:
-        self._node = node
+        self._control = control
+        self._node = control.node
         self._storage = storage
         self._process_id = process_id
         self._foreign_clusters = foreign_clusters
         self._only_voter = only_voter
-        self._advice = " " + _ADVICE.format(node=node.node_id)
+        self._advice = " " + _ADVICE.format(node=self._node.node_id)
         self._addresses: tuple[str, str] | None = None
         self._on_excluded = on_excluded
         self.is_duplicate = False
@@ -93,17 +94,17 @@ class NodeCloneDetector:
         if record is not None and is_same_cluster and self._position <= record.position:
             _log.warn("{problem}", problem=record.problem)
             self.is_duplicate = record.is_duplicate
-            self._node.suspend(NodeCondition.COPY, record.problem)
+            self._control.suspend(NodeCondition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
         """Ask the leader to list these Raft and HTTP addresses. Call it before the node starts."""
         self._addresses = addresses
-        self._node.announce(addresses)
+        self._control.announce(addresses)
 
     @property
     def is_excluded(self) -> bool:
         """Whether the data folder must be replaced before this node takes part again."""
-        return bool(self._node.conditions.problem(NodeCondition.COPY))
+        return bool(self._control.conditions.problem(NodeCondition.COPY))
 
     @property
     def may_be_member(self) -> bool:
@@ -111,7 +112,7 @@ class NodeCloneDetector:
 
         It must be listed with its current instance id, or with no instance id.
         """
-        raft = self._node.raft
+        raft = self._control.raft
         return any(
             configuration.names_instance(raft.node_id, raft.instance_id)
             for configuration in raft.log.configurations_from(raft.commit_index)
@@ -125,7 +126,7 @@ class NodeCloneDetector:
         begins as a learner. So if this node is listed as a voter, the configuration that added it
         is committed, whatever our commit index says.
         """
-        raft = self._node.raft
+        raft = self._control.raft
         configurations = raft.log.configurations_from(raft.commit_index)
         for position, configuration in enumerate(configurations, start=1):
             member = configuration.get(raft.node_id)
@@ -137,11 +138,11 @@ class NodeCloneDetector:
 
     @property
     def _position(self) -> tuple[int, int]:
-        return self._node.raft.current_term, self._node.raft.log.last_index
+        return self._control.raft.current_term, self._control.raft.log.last_index
 
     def introduce(self, node_id: str, instance_id: str) -> Introduction:
-        is_known = bool(instance_id) and self._node.instance_of(node_id) == instance_id
-        acknowledged = self._node.raft.acknowledged_by(node_id) if is_known else Acknowledged()
+        is_known = bool(instance_id) and self._control.instance_of(node_id) == instance_id
+        acknowledged = self._control.raft.acknowledged_by(node_id) if is_known else Acknowledged()
         return Introduction(self._process_id, self._addresses, acknowledged)
 
     def check(self, remote: RemotePeer) -> str:
@@ -158,11 +159,11 @@ class NodeCloneDetector:
         # A node that has left the peer's cluster has emptied its log on purpose.
         has_left = not known.cluster_id and remote.cluster_id == known.left
         lacks_acknowledged = acknowledged.is_missing_from(term, last_index) and not has_left
-        if self._only_voter.applies and not self._node.unusable_folder_reason:
+        if self._only_voter.applies and not self._control.unusable_folder_reason:
             try:
                 return self._only_voter.check(remote, lacks_acknowledged=lacks_acknowledged)
             except StorageError as error:
-                self._node.disk_failed(error)
+                self._control.disk_failed(error)
                 return "the disk has failed"
         if lacks_acknowledged:
             self.exclude(
@@ -170,7 +171,7 @@ class NodeCloneDetector:
                 f"{acknowledged.match_index} in term {acknowledged.term}, "
                 f"but it ends with entry {last_index} in term {term}."
             )
-        return self._node.unusable_folder_reason.removesuffix(self._advice).removesuffix(DUPLICATE_ADVICE)
+        return self._control.unusable_folder_reason.removesuffix(self._advice).removesuffix(DUPLICATE_ADVICE)
 
     def refused_as_copy(self, node_id: str) -> None:
         self.exclude(
@@ -185,19 +186,18 @@ class NodeCloneDetector:
         yet learned of the replacement. So we believe the rejection only if our configuration lists
         this folder, and the peer's configuration is newer than ours.
         """
-        node = self._node
-        raft = node.raft
+        raft = self._control.raft
         is_listed = raft.log.configuration.names_instance(raft.node_id, raft.instance_id)
-        if not node.is_running or not is_listed or configuration_index <= raft.log.configuration_index:
+        if not self._control.is_running or not is_listed or configuration_index <= raft.log.configuration_index:
             return
         problem = (
             f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. "
             "To add it again, "
             f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
         )
-        was_displaced = node.conditions.problem(NodeCondition.DISPLACED)
-        if node.claim_removal(configuration_index) or not was_displaced:
-            node.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
+        was_displaced = self._control.conditions.problem(NodeCondition.DISPLACED)
+        if self._control.claim_removal(configuration_index) or not was_displaced:
+            self._control.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
             _log.warn("{problem}", problem=problem)
 
     def exclude(self, reason: str, is_duplicate: bool = False) -> None:
@@ -205,15 +205,14 @@ class NodeCloneDetector:
 
         If the folder was excluded as a copy, a later call can still mark it as a duplicate.
         """
-        node = self._node
-        is_already_excluded = self.is_duplicate if is_duplicate else bool(node.unusable_folder_reason)
-        if is_already_excluded or not node.is_running:
+        is_already_excluded = self.is_duplicate if is_duplicate else bool(self._control.unusable_folder_reason)
+        if is_already_excluded or not self._control.is_running:
             return
         self.is_duplicate = is_duplicate
         advice = DUPLICATE_ADVICE if is_duplicate else self._advice
         record = Exclusion(reason + advice, self._storage.identity.cluster_id, self._position, is_duplicate)
         _log.warn("{problem}", problem=record.problem)
-        node.suspend(NodeCondition.COPY, record.problem)
+        self._control.suspend(NodeCondition.COPY, record.problem)
         try:
             self._storage.write_record(EXCLUDED_RECORD, record)
         except DiskUnavailable as error:
@@ -221,6 +220,6 @@ class NodeCloneDetector:
                 "after a restart, this node will not remember that its data folder is a copy: {error}", error=error
             )
         except StorageError as error:
-            node.disk_failed(error)
+            self._control.disk_failed(error)
             return
         self._on_excluded()

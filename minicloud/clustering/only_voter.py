@@ -30,7 +30,7 @@ from twisted.internet.task import deferLater
 from minicloud.clustering.cluster_choice import MemberReport
 from minicloud.clustering.foreign_clusters import BRANCH_PREFIX, ForeignClusters
 from minicloud.clustering.member_client import MemberClient
-from minicloud.node.node import Node
+from minicloud.node.control import NodeControl
 from minicloud.peer.dialling import RETRY_MAX_S
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import PeerIdentity
@@ -54,7 +54,7 @@ class OnlyVoterCheck:
     ``on_changed`` is called when a pause begins or ends, and when this check suspends the node.
     """
 
-    _node: Node
+    _control: NodeControl
     _foreign_clusters: ForeignClusters
     _member_client: MemberClient
     _reactor: IReactorTime
@@ -74,7 +74,7 @@ class OnlyVoterCheck:
         A founder that rejoins with a new folder replays its first configuration, too. But that
         configuration names the instance id of the lost folder.
         """
-        raft = self._node.raft
+        raft = self._control.raft
         is_only_voter = raft.configuration.voters == (raft.node_id,)
         return is_only_voter and raft.configuration.names_instance(raft.node_id, raft.instance_id)
 
@@ -84,7 +84,7 @@ class OnlyVoterCheck:
 
     def track_removals(self) -> None:
         """Remember the removals that the log shows, before a snapshot replaces them."""
-        log = self._node.raft.log
+        log = self._control.raft.log
         listed = [
             (member.node_id, member.instance_id) for each in log.configurations_from(0) for member in each.members
         ]
@@ -110,7 +110,7 @@ class OnlyVoterCheck:
             if remote.claim.has_quorum:
                 self._record_claim(remote.node_id)
                 return _REFUSAL
-            if not self._node.raft.configuration.names_instance(remote.node_id, remote.instance_id):
+            if not self._control.raft.configuration.names_instance(remote.node_id, remote.instance_id):
                 # The usual rejection could tell the peer that it was removed. The other branch
                 # would then never elect a leader.
                 return _REFUSAL
@@ -122,7 +122,7 @@ class OnlyVoterCheck:
         The folders that we have removed do not count. If they have a quorum, they are old copies
         themselves, as in a drill.
         """
-        raft = self._node.raft
+        raft = self._control.raft
         if remote.expected_instance_id != raft.instance_id or self._is_compacted(remote.configuration_index):
             return False
         if raft.configuration.names_instance(remote.node_id, remote.instance_id):
@@ -136,17 +136,17 @@ class OnlyVoterCheck:
         Our members have changed since that index, so we assume that we have removed the peer.
         After a restart, ``_removed`` lacks such a peer.
         """
-        oldest_index, _oldest = self._node.raft.log.configuration_at(0)
+        oldest_index, _oldest = self._control.raft.log.configuration_at(0)
         return configuration_index < oldest_index
 
     # Claims over HTTP
 
     async def consider(self, reports: Sequence[MemberReport]) -> None:
         """Weigh the reports of other servers. A starting node does this before its first write."""
-        node = self._node
+        node = self._control.node
         claims = [each for each in reports if each.cluster_id == node.cluster_id and each.lists_us and each.has_quorum]
         for each in await self._member_client.configurations(claims):
-            if self.applies and not self._is_compacted(each.index) and not each.is_in(node.raft.log):
+            if self.applies and not self._is_compacted(each.index) and not each.is_in(self._control.raft.log):
                 self._record_claim(each.report.node_id)
 
     async def ask_while_paused(self, learner_urls: Sequence[str]) -> None:
@@ -166,7 +166,7 @@ class OnlyVoterCheck:
 
         That way, a dismissal does not cover all later copies.
         """
-        raft = self._node.raft
+        raft = self._control.raft
         digest = hashlib.sha256(f"{raft.instance_id} {raft.configuration_index}".encode())
         return BRANCH_PREFIX + digest.hexdigest()[:8]
 

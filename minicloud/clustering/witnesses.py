@@ -27,7 +27,7 @@ from minicloud.client.servers import origin_of
 from minicloud.clustering.joining import JoinContext
 from minicloud.clustering.member_client import ReportedConfiguration
 from minicloud.node.conditions import NodeCondition
-from minicloud.node.node import Node
+from minicloud.node.control import NodeControl
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import PeerIdentity
 
@@ -56,8 +56,9 @@ class Witnesses:
     ``member_urls`` returns the base URLs of the other members in our configuration.
     """
 
-    def __init__(self, node: Node, context: JoinContext, member_urls: Callable[[], Sequence[str]]) -> None:
-        self._node = node
+    def __init__(self, control: NodeControl, context: JoinContext, member_urls: Callable[[], Sequence[str]]) -> None:
+        self._control = control
+        self._node = control.node
         self._member_client = context.members
         self._reactor = context.reactor
         self._member_urls = member_urls
@@ -67,14 +68,14 @@ class Witnesses:
 
     def confirms(self, remote: RemotePeer) -> bool:
         """Return whether a witness listed the peer in a configuration after our committed one."""
-        committed_index, _committed = self._node.raft.committed_configuration
+        committed_index, _committed = self._control.raft.committed_configuration
         return self._guests.get((remote.node_id, remote.instance_id), 0) > committed_index
 
     def record_refusal(self, remote: RemotePeer) -> None:
         """Remember a stranger for :meth:`run`, unless this node has a leader."""
         peer = (remote.node_id, remote.instance_id)
         earlier = self._strangers.pop(peer, None)
-        if self._node.raft.leader_id is None and len(self._strangers) < MAX_STRANGERS:
+        if self._control.raft.leader_id is None and len(self._strangers) < MAX_STRANGERS:
             now_s = self._reactor.seconds()
             self._strangers[peer] = _Refusals(now_s if earlier is None else earlier.first_s, now_s)
 
@@ -88,7 +89,7 @@ class Witnesses:
                 self._judge(await self._ask())
             if self._guests and self._follows_known_leader:
                 self._guests = {}
-                self._node.refresh_links()
+                self._control.refresh_links()
 
     def _forget_strangers(self) -> None:
         """Forget the strangers that no longer dial, or all of them if this node has a leader."""
@@ -96,7 +97,7 @@ class Witnesses:
         self._strangers = {
             peer: refusals
             for peer, refusals in self._strangers.items()
-            if self._node.raft.leader_id is None and now_s - refusals.last_s < REDIAL_S
+            if self._control.raft.leader_id is None and now_s - refusals.last_s < REDIAL_S
         }
         if not self._strangers:
             self._show(waiting=(), unconfirmed=())
@@ -104,7 +105,7 @@ class Witnesses:
     @property
     def _follows_known_leader(self) -> bool:
         """Whether this node has caught up with a leader that its own configuration lists."""
-        raft = self._node.raft
+        raft = self._control.raft
         return self._node.status().caught_up and all(
             raft.configuration.names_instance(node_id, instance_id)
             for node_id, instance_id in self._guests
@@ -123,7 +124,7 @@ class Witnesses:
         A restarted node has forgotten what is committed. Without the second condition, its own
         configuration would confirm any data folder that uses a member's node id.
         """
-        raft = self._node.raft
+        raft = self._control.raft
         committed_index, _committed = raft.committed_configuration
         return reported.index > committed_index and not reported.is_in(raft.log)
 
@@ -171,9 +172,9 @@ class Witnesses:
             NodeCondition.UNKNOWN_MEMBERS: _unconfirmed_message(unconfirmed, node.node_id) if unconfirmed else "",
         }
         for condition, problem in problems.items():
-            if problem and problem != node.conditions.problem(condition):
+            if problem and problem != self._control.conditions.problem(condition):
                 _log.warn("{problem}", problem=problem)
-            node.conditions.set(condition, problem, lambda: node.raft.leader_id is None)
+            self._control.conditions.set(condition, problem, lambda: self._control.raft.leader_id is None)
 
 
 def _waiting_message(node_ids: Sequence[str]) -> str:

@@ -2,9 +2,16 @@
 
 It saves, sends and applies entries.
 
-:class:`~minicloud.node.node.Node` is the public interface of this package. The node does no I/O
-itself: its clock, random source, storage and network are passed in. Begin with ``driver``, which
-connects consensus with the disk, the links and the store. These are the subpackages:
+Each user of this package has its own interface. They all work on the same ``parts``:
+
+- ``node.Node`` is for the routes.
+- ``control.NodeControl`` is for :mod:`minicloud.clustering`.
+- ``runner.NodeRunner`` is for :mod:`minicloud.service`. It builds all of these.
+- ``link_events.LinkEvents`` is for the links of :mod:`minicloud.peer`.
+
+The node does no I/O itself: its clock, random source, storage and network are passed in. Begin with
+``driver``, which connects consensus with the disk, the links and the store. ``upkeep`` runs at each
+tick. These are the subpackages:
 
 - ``writes`` takes a write from its request to the log.
 - ``quotas`` decides whether there is enough memory and disk space for a write.

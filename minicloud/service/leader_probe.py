@@ -13,7 +13,7 @@ from minicloud.common.limits import CONNECT_TIMEOUT_S
 from minicloud.http.outgoing.fetch import WrongNode, fetch_document
 from minicloud.http.outgoing.sender import NotSent, RequestFailed, Sender
 from minicloud.node.conditions import NodeCondition
-from minicloud.node.node import Node
+from minicloud.node.runner import NodeRunner
 from minicloud.raft.configuration import Member
 
 CHECK_INTERVAL_S = 0.2  # How often we look for a new leader or address, and probe an unreachable leader.
@@ -38,11 +38,12 @@ class LeaderProbe:
     """
 
     def __init__(
-        self, node: Node, sender: Sender, reactor: IReactorTime, scheme: str, look_up: Callable[[str], object]
+        self, runner: NodeRunner, sender: Sender, reactor: IReactorTime, scheme: str, look_up: Callable[[str], object]
     ) -> None:
         self._look_up = look_up
         self._looked_up: tuple[object, int] | None = None
-        self._node = node
+        self._runner = runner
+        self._node = runner.node
         self._sender = sender
         self._reactor = reactor
         self._scheme = scheme
@@ -57,11 +58,11 @@ class LeaderProbe:
             self._look_up_members()
             leader = self._node.leader
             if leader is None or leader.node_id == self._node.node_id:
-                self._node.conditions.set(NodeCondition.LEADER_UNREACHABLE, "")
+                self._runner.conditions.set(NodeCondition.LEADER_UNREACHABLE, "")
             elif leader != reached or now() - reached_s >= RECHECK_S:
                 asked_s = now()
                 reason = await self._ask(leader)
-                if reason and self._node.stalled_s(asked_s) >= MAX_STALLED_S:
+                if reason and self._runner.stalled_s(asked_s) >= MAX_STALLED_S:
                     continue
                 self._record(leader, reason)
                 reached = None if reason else leader
@@ -94,6 +95,6 @@ class LeaderProbe:
             f"Writes cannot reach the leader {leader.node_id} at {leader.http_addr}: {reason}. "
             "If this lasts, check its advertise_addr, and the network. Stopping that node moves the lead."
         )
-        if problem and not node.conditions.problem(NodeCondition.LEADER_UNREACHABLE):
+        if problem and not self._runner.conditions.problem(NodeCondition.LEADER_UNREACHABLE):
             _log.warn("{problem}", problem=problem)
-        node.conditions.set(NodeCondition.LEADER_UNREACHABLE, problem, lambda: node.leader == leader)
+        self._runner.conditions.set(NodeCondition.LEADER_UNREACHABLE, problem, lambda: node.leader == leader)

@@ -15,6 +15,7 @@ from minicloud import __version__
 from minicloud.audit.log import AuditLog
 from minicloud.common.status import RaftStatusDocument
 from minicloud.config import Settings
+from minicloud.node.runner import NodeRunner
 from minicloud.node.status import NodeStatus
 from minicloud.peer.links import PeerLinks
 from minicloud.service.credentials import CA_SETTINGS, Credentials
@@ -23,6 +24,7 @@ from minicloud.web.site import Site
 
 
 def full_status(
+    runner: NodeRunner,
     settings: Settings,
     credentials: Credentials,
     links: PeerLinks,
@@ -33,7 +35,7 @@ def full_status(
     left_s = min(credentials.seconds_left().values(), default=None)
     due_s = {setting: round(seconds) for setting, seconds in credentials.seconds_to_renew().items()}
     return replace(
-        site_status(site, site.node.diagnosed_status()),
+        site_status(site, runner.diagnosed_status()),
         **asdict(measure()),
         heartbeat_ms=settings.heartbeat_ms,
         election_timeout_ms=list(settings.election_timeout_ms),

@@ -34,7 +34,7 @@ def status_of(world: World, node_id: str) -> dict | None:
     process = world.machines[node_id].process
     if process is None or process.is_held:
         return None
-    status = process.node.diagnosed_status().document()
+    status = process.runner.diagnosed_status().document()
     status.uptime_seconds = process.uptime_s
     return msgspec.to_builtins(status)
 

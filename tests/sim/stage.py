@@ -255,7 +255,7 @@ class Traffic:
     def deliver(self, sent: SentMessage) -> None:
         """Deliver a message now, whatever the state of the links. It may have been delivered before."""
         process = self.world.process(sent.target)
-        process.run("sent", process.node.message_received, sent.source, sent.message)
+        process.run("sent", process.runner.link_events.message_received, sent.source, sent.message)
 
     def release(self, *rules: Rule) -> None:
         """End rules, or all of them. The messages that they have held back are lost."""

@@ -16,7 +16,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from minicloud.config import load_settings
-from minicloud.node.node import HANDOVER_TIMEOUT_S
+from minicloud.node.upkeep import HANDOVER_TIMEOUT_S
 from minicloud.service import health
 from minicloud.service.credentials import DEMO_SECRET
 from minicloud.service.node_service import REQUEST_GRACE_S

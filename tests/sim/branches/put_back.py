@@ -38,7 +38,7 @@ def stop_in_order(world: World, node_id: str) -> None:
     """End a process as SIGTERM does, so that its folder records what it has applied."""
     process = world.machines[node_id].process
     if process is not None and not process.is_held:
-        process.run("terminate", lambda: (process.node.stop(), process.storage.close()))
+        process.run("terminate", lambda: (process.runner.stop(), process.storage.close()))
     world.kill(node_id)
 
 

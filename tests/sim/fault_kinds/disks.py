@@ -109,7 +109,7 @@ def lost_tail(run: Run, fault: Fault) -> Undo:
     path = log._segments[-1].path
     size = log.durable_bytes
     process.disk.heal()
-    process.node.stop()
+    process.runner.stop()
     process.storage.close()
     world.kill(process.node_id)
     files = process.machine.disk.files

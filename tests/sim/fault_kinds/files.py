@@ -128,7 +128,7 @@ def outdated_file(run: Run, fault: Fault) -> Undo:
 def _end(run: Run, process: Process, *, is_clean: bool) -> None:
     if is_clean:
         process.disk.heal()
-        process.node.stop()
+        process.runner.stop()
         process.storage.close()
     run.world.kill(process.node_id)
 

@@ -72,15 +72,15 @@ def end_gracefully(run: Run, fault: Fault) -> Undo:
             run.world.clock.call_in(0, lambda: process.is_up and run.world.kill(process.node_id))
 
     def stop(_: object) -> None:
-        process.node.stop()
+        process.runner.stop()
         process.storage.close()
 
     def terminate() -> None:
         if process.port is None:
-            stopped = process.node.hand_over()
+            stopped = process.runner.hand_over()
         else:
             process.port.close()
-            stopped = process.node.hand_over().addCallback(lambda _: process.port.shut_down())
+            stopped = process.runner.hand_over().addCallback(lambda _: process.port.shut_down())
         stopped.addCallback(stop)
         run.world.expect_response(process, stopped)
         stopped.addBoth(ended)

@@ -115,7 +115,7 @@ class ExpectedStore:
         is_working = (
             raft.role is Role.LEADER
             and raft.current_term == entry.term
-            and process.node._expiry._not_before_s <= process.clock.seconds()  # no Expire is under way
+            and process.node._parts.expiry._not_before_s <= process.clock.seconds()  # no Expire is under way
         )
         if is_working and self._last is not None and self._last[1] == entry.term:
             self._led_s += min(now_s - self._last[0], MAX_GAP_S)

@@ -32,7 +32,7 @@ class Monotonic:
         new_match: dict[tuple[int, str, str], int] = {}
         if raft.role is Role.LEADER:
             for node_id, progress in raft.progress.items():
-                key = (raft.current_term, node_id, process.node._membership._instances.get(node_id, ""))
+                key = (raft.current_term, node_id, process.node._parts.membership._instances.get(node_id, ""))
                 new_match[key] = progress.match_index
                 if progress.match_index < match.get(key, 0) and progress.mode is not Mode.PROBE:
                     raise Violation("monotonic match index", f"{process.name}: {key} decreases")

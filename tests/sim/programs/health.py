@@ -213,7 +213,7 @@ class Health:
         self._world.clock.call_in(max(LOOK_S, self._world.settings.tick_ms / 1000), self._keep_looking)
 
     def _look(self) -> None:
-        if any(process.node._pauses.has_just_ended(only_long=False) for process in self._world.up):
+        if any(process.node._parts.pauses.has_just_ended(only_long=False) for process in self._world.up):
             self._refusing_s = self._world.clock.rightNow
         majority = self._find_majority()
         if majority != self._majority:

@@ -52,7 +52,7 @@ def test_the_clients_of_one_round_are_called_back_together(world):
         respond()
         rounds.append(len(outcomes) - before)
 
-    leader.node.respond_together(together)
+    leader.runner.respond_together(together)
     ask(
         leader,
         lambda: gatherResults([leader.node.propose(Put(key, b""), 1.0).addBoth(outcomes.append) for key in "abc"]),

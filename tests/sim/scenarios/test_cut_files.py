@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from minicloud.node.node import FOLDER_CHECK_S
+from minicloud.node.upkeep import FOLDER_CHECK_S
 from minicloud.storage.snapshots import snapshot_path
 from tests.sim.scenarios.damage import wait_until_rejoined
 from tests.sim.stage import check, elect, read, settle, world_of, write
@@ -165,7 +165,7 @@ def test_no_repair_begins_in_a_folder_that_has_also_lost_a_file():
     """Somebody may be copying a backup into the folder."""
     world = cluster()
     process = world.process("n1")
-    process.node._folder_due_s = float("inf")
+    process.runner._upkeep._folder_due_s = float("inf")
     files = process.disk.files
     process.disk.overwrite(newest_segment(process), b"")
     process.disk.has_hidden_damage = True

@@ -201,7 +201,7 @@ def test_a_node_that_lost_its_newest_data_forms_no_majority_and_is_rebuilt(damag
         write(world)
     world.kill(leader)
     process = world.process(damaged)
-    process.node.stop()
+    process.runner.stop()
     process.storage.close()
     world.kill(damaged)
     machine = world.machines[damaged]

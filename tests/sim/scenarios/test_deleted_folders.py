@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import Suspended
-from minicloud.node.node import FOLDER_CHECK_S
+from minicloud.node.upkeep import FOLDER_CHECK_S
 from minicloud.raft.messages import AppendReply, HeartbeatReply, VoteReply
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.wal.segment import segment_path
@@ -91,7 +91,7 @@ def test_a_write_that_fails_before_the_check_does_not_end_the_process():
     """If all folders are deleted, the first node to notice causes an election. The others' memory is as precious as its own."""
     world = cluster()
     for process in world.up:
-        process.node._folder_due_s = float("inf") if process.node_id != "n1" else 0.0
+        process.runner._upkeep._folder_due_s = float("inf") if process.node_id != "n1" else 0.0
         process.disk.files.lose("identity.json")
         process.disk.files.before_step = gone
     world.run(ELECTION_S)
@@ -178,7 +178,7 @@ def test_a_paused_node_confirms_nothing_and_its_lead_goes_to_another():
 def test_a_vote_that_cannot_be_saved_pauses_the_node_before_its_next_check():
     world = cluster()
     voter = world.process("n3")
-    voter.node._folder_due_s = float("inf")
+    voter.runner._upkeep._folder_due_s = float("inf")
     block(world, "n3")
     traffic = Traffic(world)
     traffic.only_candidate("n2")

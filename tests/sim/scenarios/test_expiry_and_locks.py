@@ -218,7 +218,7 @@ def test_a_request_that_waited_for_a_leader_in_a_paused_node_is_not_forwarded_af
     world.until(lambda: not world.store("n1").outcomes, 10.0, "the outcome is forgotten")
     leader = world.process("n1").raft
     heartbeat = Heartbeat(leader.current_term, 0)
-    follower._backlog.insert(0, ("sent", follower.node.message_received, ("n1", heartbeat)))
+    follower._backlog.insert(0, ("sent", follower.runner.link_events.message_received, ("n1", heartbeat)))
     follower.act_again()
     response = waiting.response()
     assert servers.value("k") == b"2"

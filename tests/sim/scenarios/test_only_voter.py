@@ -77,7 +77,7 @@ def test_a_copy_that_can_ask_somebody_never_serves(has_learner, join_url):
     copy = world.start("n1")
     while problem(world) != "two_clusters":
         assert world.clock.rightNow < 60.0
-        assert problem(world) == "maybe_copy" or not copy.node.is_running
+        assert problem(world) == "maybe_copy" or not copy.runner.control.is_running
         world.step()
     world.run(3.0)
     assert not copy.linked("n4")

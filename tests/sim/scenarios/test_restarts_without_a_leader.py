@@ -17,7 +17,7 @@ def cluster():
 
 def stop(world, node_id):
     process = world.process(node_id)
-    process.node.stop()
+    process.runner.stop()
     process.storage.close()
     world.kill(node_id)
 
@@ -42,7 +42,7 @@ def test_it_applies_no_entry_that_was_not_committed():
     world.run(0.05)
     stop(world, "n1")
     node = world.start("n1").node
-    assert node.raft.log.last_index > node.store.applied_index
+    assert node._driver.raft.log.last_index > node.store.applied_index
     assert (node.store.get("uncommitted"), node.may_lack_applied) == (None, False)
     rejoin(world, "n1")
     check(world)

@@ -98,7 +98,7 @@ def test_the_round_trip_is_never_too_high_after_a_follower_was_halted(leader):
     world.until(lambda: write(world) and status_of(world, "n3")["problem_code"] == "disk_full", 5.0)
     if leader != "n1":
         old = world.process("n1")
-        ask(old, lambda: old.node.hand_over(leader))
+        ask(old, lambda: old.runner.hand_over(leader))
     world.run(3.0)
     files.capacity = None
     times_s = set()

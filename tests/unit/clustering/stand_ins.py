@@ -61,9 +61,10 @@ class StandInRaft:
 
 
 class StandInNode:
-    """The node n1, which has no leader."""
+    """The node n1, which has no leader. It is both the NodeControl and its Node."""
 
     def __init__(self, *members: Member) -> None:
+        self.node = self
         self.node_id = "n1"
         self.cluster_id = CLUSTER_ID
         self.raft = StandInRaft()

@@ -18,7 +18,8 @@ from minicloud.common.addresses import Address
 from minicloud.config import Settings
 from minicloud.http.outgoing.sender import ClientResponse, NotSent
 from minicloud.kv.commands import Put
-from minicloud.node.node import Node, NodeSettings
+from minicloud.node.runner import NodeRunner
+from minicloud.node.settings import NodeSettings
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.storage.storage import Storage
@@ -151,15 +152,18 @@ class Startup:
 
     def open(self) -> "Startup":
         self.storage = Storage.open(self.files, node_id="node1", new_instance_id=lambda: "an-instance")
-        self.node = Node(
+        self.runner = NodeRunner(
             settings=NodeSettings("node1", (500, 1000), 100, None, 5_000),
             storage=self.storage,
             reactor=self.clock,
             random=Random(1),
             on_failed=self.failures.append,
         )
+        self.node = self.runner.node
         self.links = FakeLinks()
-        self.lifecycle = ClusterLifecycle(self.storage, self.node, self.context, self.failures.append, "a-process")
+        self.lifecycle = ClusterLifecycle(
+            self.storage, self.runner.control, self.context, self.failures.append, "a-process"
+        )
         return self
 
     def start(self) -> "Startup":

@@ -99,7 +99,7 @@ def test_an_only_voter_that_lacks_acknowledged_entries_is_suspended_and_keeps_it
     assert startup.lifecycle.clone_detector.check(FORMER_LEADER)
     assert not startup.lifecycle.clone_detector.is_excluded
     startup.lifecycle.stop()
-    startup.node.stop()
+    startup.runner.stop()
     startup.storage.close()
     restarted = Startup(startup.files).start()
     assert isinstance(restarted.put(), NodeError)

@@ -155,7 +155,7 @@ def test_a_restarted_member_does_not_wait_for_the_others() -> None:
     again.others.status = {A: "silence", B: "silence"}
     again.start()
     assert again.links.listens_on
-    assert again.node.is_running
+    assert again.runner.control.is_running
 
 
 def test_a_restarted_member_fails_if_join_url_names_another_cluster() -> None:
@@ -169,7 +169,7 @@ def test_a_starting_node_reports_starting_and_not_stopping() -> None:
     startup = bootstrapping().open()
     assert isinstance(startup.put(), NodeStarting)
     startup.lifecycle.start(startup.links)
-    startup.node.stop()
+    startup.runner.stop()
     assert isinstance(startup.put(), NodeStopping)
 
 
@@ -179,7 +179,7 @@ def test_a_node_does_not_take_the_time_before_its_start_for_a_pause() -> None:
     startup.clock.rightNow += 10.0
     startup.node.check_age()
     startup.lifecycle.start(startup.links)
-    assert startup.node.is_running
+    assert startup.runner.control.is_running
     startup.node.check_age()
 
 

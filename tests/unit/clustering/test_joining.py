@@ -50,10 +50,10 @@ def test_a_node_asks_the_next_member_if_one_does_not_add_it(failure: object) -> 
 def test_a_refused_token_is_remembered_until_the_next_attempt(later: int) -> None:
     startup = Startup()
     startup.others.join = {A: 401}
-    assert startup.start().node.conditions.problem(NodeCondition.WRONG_TOKEN)
+    assert startup.start().runner.control.conditions.problem(NodeCondition.WRONG_TOKEN)
     startup.others.join = {A: later}
     startup.advance(1)
-    assert not startup.node.conditions.problem(NodeCondition.WRONG_TOKEN)
+    assert not startup.runner.control.conditions.problem(NodeCondition.WRONG_TOKEN)
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ import pytest
 
 from minicloud.node.housekeeping.expiry import Expiry
 from minicloud.node.housekeeping.verification import Verifier
-from minicloud.node.node import CHORES_S
 from minicloud.node.reads import Reads
 from minicloud.node.settings import TICK_S
 from minicloud.node.ticker import REST_MS
+from minicloud.node.upkeep import CHORES_S
 from minicloud.storage.storage import Storage
 from tests.sim.stage import elect, leader_of, world_of, write
 

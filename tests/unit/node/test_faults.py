@@ -19,20 +19,22 @@ def broken(*_):
     raise AssertionError("an impossible state")
 
 
-def tick(node):
+def tick(process):
     """The test lets time pass, which causes a tick."""
 
 
-def receive(node):
-    node.message_received("n2", HeartbeatReply(1, 0))
+def receive(process):
+    process.runner.link_events.message_received("n2", HeartbeatReply(1, 0))
 
 
-def change(node):
-    node.join(JoinRequest("n9", "n9:9011", ""), 1.0).addErrback(lambda failure: failure.trap(AssertionError, NodeError))
+def change(process):
+    process.node.join(JoinRequest("n9", "n9:9011", ""), 1.0).addErrback(
+        lambda failure: failure.trap(AssertionError, NodeError)
+    )
 
 
-def propose(node):
-    node.propose(Put("k", b"v"), 1.0).addErrback(lambda failure: failure.trap(NodeError))
+def propose(process):
+    process.node.propose(Put("k", b"v"), 1.0).addErrback(lambda failure: failure.trap(NodeError))
 
 
 @pytest.mark.thorough(but_first=3)
@@ -49,7 +51,7 @@ def test_a_fault_in_consensus_stops_the_node_after_any_input(method, act, is_ope
     else:
         monkeypatch.setattr(leader.raft, method, broken)
     with contextlib.suppress(AssertionError, NodeError):
-        act(leader.node)
+        act(leader)
     assert act in (tick, propose) or leader.failure is not None, "at once, and not only at the next tick"
     with pytest.raises(Violation):
         world.run(0.05)

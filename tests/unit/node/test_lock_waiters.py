@@ -114,7 +114,7 @@ def test_a_request_ends_when_its_ticket_has_left_or_the_node_stops(world):
     propose_directly(world, Leave("k", ("left",)))
     world.until(lambda: left.is_there, 0.5, "it ends")
     assert not left.result.is_queued
-    leader_of(world).node.stop()
+    leader_of(world).runner.stop()
     assert isinstance(stopped.error, NodeStopping)
 
 

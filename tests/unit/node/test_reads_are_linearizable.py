@@ -61,7 +61,7 @@ def test_a_node_that_is_cut_off_completes_no_read_even_when_it_stops(world):
     isolate(world, follower)
     results = begin_read(world, follower)
     world.run(0.8)
-    world.process(follower).node.stop()
+    world.process(follower).runner.stop()
     assert [type(each) for each in results] == [NodeStopping]
 
 

@@ -109,7 +109,8 @@ class Leader:
 
     def __init__(self, voters=1):
         self.world = world_of(voters)
-        self.node = elect(self.world).node
+        self.runner = elect(self.world).runner
+        self.node = self.runner.node
         self.proposals = self.node._driver.proposals
         self.traffic = Traffic(self.world)
         propose_directly(self.world, CreateToken("app", bytes(32)))
@@ -173,11 +174,11 @@ def test_a_rotation_does_not_overtake_the_leases_that_its_token_ends():
 def test_a_command_waits_for_an_uncommitted_revocation_until_its_timeout():
     leader = Leader(voters=2)
     leader.hold_in_log(REVOKE)
-    last_index = leader.node.raft.log.last_index
+    last_index = leader.node._driver.raft.log.last_index
     patient = leader.submit(WRITE, leader.by_token)
     hasty = leader.submit(WRITE, leader.by_token, timeout_s=0.02)
     leader.run()
-    assert (patient, leader.node.raft.log.last_index) == ([], last_index)
+    assert (patient, leader.node._driver.raft.log.last_index) == ([], last_index)
     assert isinstance(hasty[0], NodeError) and hasty[0].retryable
     leader.traffic.release()
     leader.world.until(lambda: patient, 5.0)
@@ -218,12 +219,12 @@ def test_a_command_that_has_waited_needs_no_tick_and_still_gets_its_precondition
 
 def test_a_command_keeps_its_token_while_a_starting_node_holds_it():
     leader = Leader()
-    leader.node.lobby.hold_requests()
-    leader.node.conditions.set(NodeCondition.WAITING, "not yet")
+    leader.runner.control.lobby.hold_requests()
+    leader.runner.control.conditions.set(NodeCondition.WAITING, "not yet")
     held = leader.submit(WRITE, leader.by_token)
-    leader.node.conditions.set(NodeCondition.WAITING, "")
+    leader.runner.control.conditions.set(NodeCondition.WAITING, "")
     leader.submit(REVOKE)
-    leader.node.lobby.release_requests()
+    leader.runner.control.lobby.release_requests()
     leader.run()
     assert kinds(held) == [TokenGone]
 

@@ -75,7 +75,7 @@ def test_a_closed_link_ends_the_rest_and_the_ticks_keep_their_phase():
     until_rest_begins(world, follower)
     due_s = ticker_of(follower).due_s
     world.run(1.3 * TICK_S)
-    follower.run("closed", follower.node.link_lost, leader.node_id)
+    follower.run("closed", follower.runner.link_events.link_lost, leader.node_id)
     assert ticker_of(follower).due_s == pytest.approx(due_s - 3 * TICK_S, abs=1e-6)
 
 

@@ -363,9 +363,9 @@ def test_a_received_snapshot_ends_watches_because_the_changes_before_it_are_unkn
 
 def test_watches_end_when_the_node_stops():
     world = world_of(1)
-    node = elect(world).node
+    leader = elect(world)
     reader = watch_on(world, "n1")
-    node.stop()
+    leader.runner.stop()
     assert isinstance(reader.error, NodeStopping)
     late = watch_on(world, "n1")
     assert isinstance(late.error, NodeStopping)

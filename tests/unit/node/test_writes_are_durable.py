@@ -52,7 +52,7 @@ def test_an_entry_that_met_a_full_disk_is_saved_when_there_is_space_again():
     leader = elect(world)
     fail_on_disk(leader, "write", errno.ENOSPC)
     response = put(leader)
-    world.until(lambda: leader.node.conditions.is_halted, ELECTION_S)
+    world.until(lambda: leader.runner.control.conditions.is_halted, ELECTION_S)
     assert not response.is_there
     leader.disk.files.before_step = None
     world.until(lambda: response.is_there, ELECTION_S)
@@ -64,7 +64,7 @@ def test_a_leader_on_the_losing_side_of_a_split_brain_serves_neither_waiting_nor
     world = world_of(voters=1)
     leader = elect(world)
     responses = [put(leader), ask(leader, lambda: read_barrier(leader.node, 10.0))]
-    leader.node.suspend(NodeCondition.TWO_CLUSTERS, "There are two clusters.")
+    leader.runner.control.suspend(NodeCondition.TWO_CLUSTERS, "There are two clusters.")
     responses.append(put(leader))
     assert [type(each.error) for each in responses] == [Suspended] * 3
 
@@ -89,7 +89,7 @@ def test_a_clone_takes_no_part_in_consensus():
     traffic.sent.clear()
     operations = []
     clone.disk.files.before_step = lambda operation, _path: operations.append(operation)
-    clone.node.suspend(NodeCondition.COPY, "This folder is a copy.")
+    clone.runner.control.suspend(NodeCondition.COPY, "This folder is a copy.")
     world.run(0.02)
     assert "sync" not in operations
     assert traffic.messages(source=clone.node_id) == []

@@ -26,12 +26,12 @@ class ProbingFollower:
         self.asked: list[str] = []
         self.looked_up: list[str] = []
         self.clock = Clock()
-        self.node = SimpleNamespace(node_id="node2", leader=LEADER, conditions=Conditions())
+        self.node = SimpleNamespace(node_id="node2", leader=LEADER)
         self.node.committed_configuration = Configuration((LEADER,))
         stalls = Stalls(0.5, TimeMeters(), self.clock.seconds)
         stalls.check()
-        self.node.stalled_s = stalls.total_since
-        self.reach = LeaderProbe(self.node, self, self.clock, "http", self.looked_up.append)
+        self.runner = SimpleNamespace(node=self.node, conditions=Conditions(), stalled_s=stalls.total_since)
+        self.reach = LeaderProbe(self.runner, self, self.clock, "http", self.looked_up.append)
         self.tasks = NamedTasks()
         self.tasks.begin("reach", self.reach.run)
         self.advance(CHECK_INTERVAL_S)
@@ -47,7 +47,7 @@ class ProbingFollower:
 
     @property
     def problem(self) -> str:
-        return self.node.conditions.problem(NodeCondition.LEADER_UNREACHABLE)
+        return self.runner.conditions.problem(NodeCondition.LEADER_UNREACHABLE)
 
     def advance(self, seconds: float) -> None:
         self.clock.pump([CHECK_INTERVAL_S] * round(seconds / CHECK_INTERVAL_S))

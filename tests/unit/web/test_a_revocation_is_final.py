@@ -84,7 +84,7 @@ class Scene(GuardedCluster):
         newest_reply = self.traffic.messages(AppendReply)[-1]
         self.traffic.release()
         self.traffic.deliver(newest_reply)
-        assert self.world.node().raft.commit_index == self.state
+        assert self.world.node()._driver.raft.commit_index == self.state
 
     def submit(self, *commands, node="leader"):
         for command in commands:
@@ -115,7 +115,7 @@ class Scene(GuardedCluster):
         return parse_response(connection.transport.value())
 
     def commands_after(self, index, node):
-        log = self.world.node(node).raft.log
+        log = self.world.node(node)._driver.raft.log
         logged = [entry.data for entry in log.between(index + 1, log.last_index) if entry.kind is EntryKind.COMMAND]
         return [each.command if isinstance(each, Stamped) else each for each in logged]
 
@@ -196,7 +196,7 @@ def test_no_route_writes_behind_a_removal_that_the_leader_has_not_applied(scene,
 def test_no_route_of_an_administrator_changes_anything_behind_her_removal(place, removal):
     scene = Scene(is_admin=True)
     commands = scene.prepare_removal(removal)
-    members = scene.world.node().raft.configuration
+    members = scene.world.node()._driver.raft.configuration
     last_index = scene.state
     leader = place(scene, commands)
     term = scene.world.node(leader).term
@@ -211,7 +211,7 @@ def test_no_route_of_an_administrator_changes_anything_behind_her_removal(place,
     scene.run_briefly()
     appended = scene.commands_after(last_index, leader)
     assert [each for each in appended if not isinstance(each, RecordUses | Abandon)] == commands
-    assert (scene.world.node(leader).raft.configuration, scene.world.node(leader).term) == (members, term)
+    assert (scene.world.node(leader)._driver.raft.configuration, scene.world.node(leader).term) == (members, term)
 
 
 @pytest.mark.thorough(but_first=1)
@@ -331,7 +331,7 @@ def test_a_write_just_ahead_of_the_revocation_gets_its_outcome(scene, node):
 @pytest.mark.parametrize("place", [in_the_log, in_the_same_drain, in_the_previous_term])
 def test_an_entry_that_removes_nothing_only_delays_the_writes_of_that_token(scene, place):
     leader = place(scene, [Expire(tokens=(("writer", scene.token.ttl_revision - 1),))])
-    last_index = scene.world.node(leader).raft.log.last_index
+    last_index = scene.world.node(leader)._driver.raft.log.last_index
     writes = [scene.start("PUT", "/kv/app/k", body=value, node=leader) for value in (b"first", b"second")]
     writes.append(scene.start("PUT", "/kv/app/other", scene.app, b"x", leader))
     scene.run_briefly()

@@ -140,7 +140,7 @@ def test_a_response_that_cannot_be_sent_is_logged(scripted, logged):
 )
 def test_a_failed_request_is_freed_without_the_garbage_collector(world, monkeypatch, method, headers, problem, code):
     """Hundreds of requests can fail between two collections, and each may have a body of megabytes."""
-    monkeypatch.setattr(world.node().conditions, "rejection", problem)
+    monkeypatch.setattr(world.node()._driver.conditions, "rejection", problem)
     gc.disable()
     try:
         assert world.ask(method, "/kv/freed", headers).code == code

@@ -104,7 +104,7 @@ def test_a_held_write_is_dropped_if_its_client_leaves(world):
 def test_a_node_that_stops_ends_the_hold(world):
     freeze_leader(world, "other")
     connection = send(world, *WRITES["put"])
-    world.node("follower").stop()
+    world.cluster.process(world.id_of("follower")).runner.stop()
     assert [response.problem for response in connection.responses] == ["stopping"]
 
 

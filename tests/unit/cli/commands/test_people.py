@@ -29,7 +29,7 @@ def test_an_administrator_manages_tokens_under_her_name_and_with_notes(world, cl
     commands = ["create bob", "edit bob --read-only", "rotate bob --grace 0", "revoke bob"]
     for command in commands:
         assert cloudctl("token", *command.split(), "-m", command, *ann).status == 0
-    log = world.node().raft.log
+    log = world.node()._driver.raft.log
     stamps = [entry.data for entry in log.between(1, log.last_index) if isinstance(entry.data, Stamped)]
     assert [stamp.note for stamp in stamps if stamp.by == "ann"] == commands
 

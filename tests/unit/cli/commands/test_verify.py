@@ -46,7 +46,7 @@ def change_value(world, role, value):
 def test_a_healthy_cluster_passes_and_shows_no_key_of_a_hash(cloudctl, world):
     done = cloudctl("verify")
     assert (done.status, done.out, done.err) == (exits.OK, b"n1: ok\nn2: ok\nn3: ok\n", "")
-    log = world.node().raft.log
+    log = world.node()._driver.raft.log
     (marker,) = map(command_of, log.between(log.last_index, log.last_index))
     secret = marker.restore_id.removeprefix(MARKER_PREFIX)
     assert secret.encode() not in world.ask("GET", "/raft/status").body

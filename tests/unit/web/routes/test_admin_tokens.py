@@ -85,7 +85,7 @@ def test_an_administrator_gets_the_response_to_her_own_rotation_and_revocation(w
 
 def test_each_change_of_a_token_is_logged_with_its_author_and_its_note(world, node):
     ann = new_token(world, "ann", admin=True)
-    log = world.node().raft.log
+    log = world.node()._driver.raft.log
     for method, target, body in (
         ("POST", "/tokens", {"name": "bob"}),
         ("PATCH", "/tokens/bob", {"read_only": True}),

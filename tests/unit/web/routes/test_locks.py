@@ -156,7 +156,7 @@ def test_a_redirect_to_a_new_leader_has_the_time_that_is_left(make_world, query,
     take(world)
     connection = queue(world, query + "&redirect")
     world.pass_time(0.5)
-    world.node()._waiters.fail_all(NotLeader(world.member("other")))
+    world.node()._parts.waiters.fail_all(NotLeader(world.member("other")))
     (wait,) = re.findall(r"&wait=([0-9.]+)s", connection.response()["Location"])
     assert float(wait) == pytest.approx(left_s, abs=0.2)
 
