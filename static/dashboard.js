@@ -2,12 +2,14 @@
 
 import { startCluster } from "./cluster/view.js";
 import { $ } from "./dom.js";
+import { startDoubleClickGuard } from "./double-clicks.js";
 import { startFeed } from "./feed.js";
 import { hasEdits, mayLeaveEditor, startKeys } from "./keys/view.js";
 import { startLocks } from "./lists/locks.js";
 import { checkForNews } from "./lists/news.js";
 import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
+import { startNavigation } from "./navigation.js";
 import { startRights } from "./rights.js";
 import { startAfterSave } from "./services/after-save.js";
 import { startServices } from "./services/view.js";
@@ -17,6 +19,8 @@ import { startMasks } from "./values/masks.js";
 
 const VIEWS = ["cluster", "keys", "recent", "locks", "services"];
 
+startDoubleClickGuard();
+startNavigation();
 startToken({ hasEdits, mayLeave: mayLeaveEditor });
 startRights();
 startMasks();
@@ -58,8 +62,6 @@ function startViews() {
     if (focusedView?.hidden) $(`${view}-title`).focus();
   };
   addEventListener("hashchange", show);
-  // The browser's Back would leave a dialog over another view.
-  addEventListener("popstate", () => document.querySelectorAll("dialog[open]").forEach((dialog) => dialog.close()));
   show();
   document.querySelector("a.skip").addEventListener("click", (event) => {
     event.preventDefault(); // Keeps the hash, which selects the view.

@@ -23,10 +23,7 @@ export function startConfirm() {
   onClick("confirm-cancel", () => {
     if (!isBusy) $("confirm-dialog").close();
   });
-  onClick("confirm-apply", ({ detail: clickCount }) => {
-    // Ignores the second click of a double click: the button may have changed to "Force it" by then.
-    if (clickCount <= 1) apply();
-  });
+  onClick("confirm-apply", apply);
 }
 
 export function confirmChange(requested) {

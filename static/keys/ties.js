@@ -61,13 +61,13 @@ function tiesOf(item) {
 
 /** Returns what the user must know before saving or deleting a key. Empty for an ordinary key. */
 export function warningFor(item, isDelete, keepsLock = true) {
+  if (!isDelete && isReservedForHolder(item)) return `${tiesOf(item)} Only its holder can change it. To keep your value, copy it into a key with another name.`;
   return `${tieWarning(item, isDelete, keepsLock)} ${lossWarning(item)}`.trim();
 }
 
 function tieWarning(item, isDelete, keepsLock) {
   if (!isLock(item)) return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";
   if (isDelete) return `${tiesOf(item)} Another client can then take it, while the holder may still be working. A job of “cloudctl lock” is ended.`;
-  if (isReservedForHolder(item)) return `${tiesOf(item)} Only its holder can change it, so save your value under another name.`;
   return `${tiesOf(item)} ${keepsLock ? "The holder keeps it, but may rely on its value." : "Overwriting replaces the holder’s value and expiry."}`;
 }
 

@@ -8,6 +8,7 @@ import { showText } from "../keys/names.js";
 import { holderOf, waitersOf } from "../keys/ties.js";
 import { keyLink, rowButton, startPrefix, tableRow } from "./parts.js";
 import { poll } from "../poll.js";
+import { noticeLeaving } from "../navigation.js";
 import { clusterHasTokens, mayEndLease, mayRead, mayWrite } from "../rights.js";
 import { age, count, DASH } from "../text.js";
 import { followSwitch } from "../values/masks.js";
@@ -113,6 +114,7 @@ async function release(lock) {
 }
 
 async function end(id) {
+  const hasLeft = noticeLeaving();
   let lease;
   try {
     lease = await readLease(id);
@@ -120,7 +122,7 @@ async function end(id) {
     if (!isRequestError(error)) throw error;
     return say("bad", error.message);
   }
-  if (await confirmEndLease(lease)) await change(() => endLease(id), `Lease ${id} has ended.`);
+  if (!hasLeft() && (await confirmEndLease(lease))) await change(() => endLease(id), `Lease ${id} has ended.`);
 }
 
 async function change(send, done) {

@@ -1,5 +1,6 @@
 """The dashboard behind a reverse proxy: under a path, behind a login, and with changed requests."""
 
+import json
 import re
 from collections.abc import Callable
 
@@ -9,6 +10,7 @@ import pytest_twisted
 from tests.dashboard.support.browser import Browser
 from tests.dashboard.support.cluster_page import LIVE
 from tests.dashboard.support.fake_nodes import FakeNodes
+from tests.dashboard.support.held_responses import Requests
 from tests.dashboard.support.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.support.proxy import Proxy
 
@@ -108,3 +110,30 @@ async def test_a_key_whose_dots_lead_out_of_the_path_is_not_requested(
     keys = await KeysPage.open_at(browser, url.replace("/dashboard", "/minicloud/dashboard"), key)
     await keys.page.until_text("value-message", "would resolve the dots")
     assert [url for url in keys.page.requests.values() if "other" in re.split("[?#]", url)[0]] == []
+
+
+BROKEN_BODY = "new ReadableStream({start: (stream) => stream.error(new TypeError('lost'))})"
+AS_PROBLEM = {"Content-Type": "application/problem+json"}
+
+
+@pytest_twisted.ensureDeferred
+@pytest.mark.parametrize(
+    ("status", "headers", "body", "expected"),
+    [
+        (401, AS_PROBLEM, BROKEN_BODY, "This needs your token"),
+        (401, AS_PROBLEM, """'{"status": 4'""", "This needs your token"),
+        (401, {}, BROKEN_BODY, "The response had the status 401, but was incomplete."),
+        (503, AS_PROBLEM, BROKEN_BODY, "The response had the status 503, but was incomplete."),
+    ],
+    ids=["broken", "cut off", "without headers", "503"],
+)
+async def test_an_error_whose_body_is_lost_is_not_blamed_on_a_proxy(
+    browser: Browser, nodes: FakeNodes, status: int, headers: dict[str, str], body: str, expected: str
+) -> None:
+    nodes.put("colour", b"red")
+    keys = await KeysPage.open(browser, nodes)
+    requests = await Requests.intercept(keys)
+    options = json.dumps({"status": status, "headers": headers})
+    await requests.replace(f"path.startsWith('/kv/colour') ? new Response({body}, {options}) : null")
+    await keys.click_row("colour")
+    assert "proxy" not in await keys.message(expected)

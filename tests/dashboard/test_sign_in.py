@@ -123,6 +123,7 @@ async def test_the_cluster_view_needs_no_sign_in(browser: Browser, node: Node) -
     await page.click("to-keys")
     await page.until(f"{SHOWN}.join() === 'sign-in'")
     await page.until_text("sign-in", "The node rejected this token")
+    assert "rotation" in await page.text("sign-in")
 
 
 @pytest.mark.always
@@ -212,7 +213,7 @@ async def test_a_limited_token_is_told_what_it_misses_and_that_it_was_revoked(br
     await page.until_text("key-remarks", "Your token may not see all services.")
     await keys.wait_for("keys-scope")
     send(node, "DELETE", "/tokens/ended")
-    await keys.click("refresh", "The node rejected this token: it was revoked, or has expired.", "tree-message")
+    assert "rotation" in await keys.click("refresh", "The node rejected this token: it was revoked", "tree-message")
     await page.until_text("token-state", "(rejected)")
     assert not await keys.is_visible("keys-scope")
 

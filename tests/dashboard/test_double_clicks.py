@@ -1,0 +1,71 @@
+"""The second click of a double click presses no button that writes, wherever it lands."""
+
+import json
+
+import pytest
+import pytest_twisted
+
+from tests.dashboard.support.folder_page import FolderPage
+from tests.dashboard.support.held_responses import Requests
+from tests.dashboard.support.keys_page import KeysPage
+from tests.dashboard.support.pairs_page import open_keys
+from tests.dashboard.support.real_node import send
+
+pytestmark = pytest.mark.takes_turns
+
+
+async def second_click(page, button):
+    await page.click_on(f"document.getElementById({json.dumps(button)})", count=2)
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_neither_save_nor_overwrite_nor_an_answer_is_pressed(browser, nodes):
+    nodes.put("pool", b"5")
+    keys = await KeysPage.open_key(browser, nodes, "pool")
+    page = keys.page
+    requests = await Requests.intercept(keys)
+    await page.click("delete")
+    await second_click(page, "answer-yes")
+    await keys.answer("no")
+
+    await page.click("edit")
+    await second_click(page, "save")
+    assert await page.focused() == "value", "a typed space would press a button that has the focus"
+    await page.fill("value", "mine")
+    nodes.put("pool", b"theirs")
+    nodes.announce("pool")
+    await page.click("compare")
+    await second_click(page, "overwrite")
+    assert await requests.sent("PUT ") + await requests.sent("DELETE ") == []
+
+    await keys.click("overwrite", "Saved")
+    assert nodes.record("pool").value == b"mine"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_button_is_guarded_without_asking_for_it(browser, nodes):
+    page = await browser.open(nodes.url())
+    await page.evaluate("""(() => {
+        window.presses = 0;
+        const button = Object.assign(document.createElement("button"), {id: "later", onclick: () => presses++});
+        button.append(Object.assign(document.createElement("span"), {textContent: "Write"}));
+        document.getElementById("main").prepend(button);
+    })()""")
+    for count in (1, 2, 3):
+        await page.click_on("document.getElementById('later')", count=count)
+    assert await page.evaluate("presses") == 1
+    await page.press("Enter")
+    assert await page.evaluate("presses") == 2
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_harmless_button_can_be_pressed_in_quick_succession(browser, node):
+    send(node, "PUT", "/kv/shop/pool", b"5")
+    table = FolderPage(await open_keys(browser, node))
+    await table.follow_link("shop/")
+    await table.page.click("folder-edit")
+    await table.page.click("folder-add")
+    before = len(await table.fields())
+    await second_click(table.page, "folder-add")
+    assert len(await table.fields()) > before
