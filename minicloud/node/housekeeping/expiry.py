@@ -15,6 +15,10 @@ delay the expiry of a lock. :mod:`minicloud.node.quotas.priority` decides which 
 
 The leader regularly logs a *checkpoint*, which records when the newest ttls began. Until a
 checkpoint has recorded a ttl, each node estimates its start from its own clock.
+
+A renewal only postpones the end of a lease, so the lease keeps its *old* timer, which is too early.
+A sweep sets old timers again shortly before they matter. So they neither delay the expiry of
+another key, nor cause a checkpoint.
 """
 
 from __future__ import annotations
@@ -63,6 +67,10 @@ RETRY_S = 1.0  # An Expire can fail because this node is overloaded, for example
 # removed, and must then remove the key itself.
 RECHECK_S = 0.25
 
+# How long before it is due the sweep sets an old timer again. In that time, the ticks can set the
+# timers of more leases than a store may have.
+SWEEP_AHEAD_S = 2.0
+
 # Anything that can have a ttl. Leases and tokens are listed in ``Store.ttl_changes`` under special
 # names, and this module calls those names "keys", too.
 Timed: TypeAlias = Record | Lease | Token | EarlierSecret
@@ -102,6 +110,9 @@ class Expiry:
         self._outdated: dict[str, None] = {}
         # The locks, leases and tokens from ``Store.ttl_changes`` whose timers are not set yet.
         self._priority_changes: list[str] = []
+        # No timer of the priority lane up to this position is old.
+        self._swept = _PRIORITY
+        self._is_sweep_behind = False
         # The list object that ``Store.ttl_changes`` was at the last tick. If it is a different
         # object now, a snapshot or a restore has replaced the store's content.
         self._seen_changes: list[str] = []
@@ -123,7 +134,7 @@ class Expiry:
 
     def has_backlog(self, store: Store) -> bool:
         """Return whether some timers are left for the next tick to set."""
-        return bool(store.ttl_changes or self._priority_changes or self._outdated)
+        return bool(store.ttl_changes or self._priority_changes or self._outdated or self._is_sweep_behind)
 
     def tick(self, store: Store) -> None:
         """Propose to remove expired keys and old outcomes, or a checkpoint, if one is due."""
@@ -138,6 +149,7 @@ class Expiry:
         now = self._now()
         self._notice_leadership()
         self._follow_changes(store, seen_index)
+        self._sweep(store)
         if now < self._not_before_s:
             return
         expired = [(key, ttl_revision) for key in self._due(store) if (ttl_revision := self._review(store, key))]
@@ -178,6 +190,9 @@ class Expiry:
         changes = store.ttl_changes
         is_same_list = changes is self._seen_changes
         new = changes[self._seen_count :] if is_same_list else changes
+        if is_same_list and new:
+            new = [name for name in new if not (name[0] == LEASE_TIMER and self._keeps_timer(store, name))]
+            changes[self._seen_count :] = new
         priority = [name for name in new if name[0] in _NOT_KEYS]
         if new:
             log = self._raft.log
@@ -195,6 +210,21 @@ class Expiry:
             self._review(store, key, key in urgent)
         self._seen_changes = changes
         self._seen_count = len(changes)
+
+    def _keeps_timer(self, store: Store, name: str) -> bool:
+        """Return whether a lease was only renewed, and the sweep will still reach its timer."""
+        timer = self._timers.get(name)
+        return timer is not None and timer.position > self._swept and store.leases.get(int(name[1:])) is not None
+
+    def _sweep(self, store: Store) -> None:
+        ahead_s = max(SWEEP_AHEAD_S, self.time.checkpoint_horizon_s()) if self._term else SWEEP_AHEAD_S
+        end = _position(_PRIORITY, self.time.cluster_s(store.clock) + ahead_s, "")
+        timers = self._timers_before(end, KeyRange(_PRIORITY, after=self._swept))
+        self._is_sweep_behind = len(timers) == MAX_KEYS_PER_TICK
+        self._swept = timers[-1][0] if self._is_sweep_behind else max(end, self._swept)
+        for _, key in timers:
+            if key[0] == LEASE_TIMER:
+                self._review(store, key)
 
     def _began_s(self, record: Timed, timer: _Timer | None) -> float:
         applied_s = self.time.applied_s(record.ttl_revision)
@@ -243,16 +273,18 @@ class Expiry:
         if not self._queue.count:
             return []
         now_s = self.time.cluster_s(store.clock)
-        return [key for lane in _LANES for key in self._due_in(lane, _position(lane, now_s, ""))]
+        return [key for lane in _LANES for _, key in self._timers_before(_position(lane, now_s, ""), KeyRange(lane))]
 
-    def _due_in(self, lane: str, end: str) -> list[str]:
-        positions = takewhile(lambda item: item[0] < end, self._queue.items(KeyRange(lane)))
-        return [key for _position, key in islice(positions, MAX_KEYS_PER_TICK)]
+    def _timers_before(self, end: str, positions: KeyRange) -> list[tuple[str, str]]:
+        """Return the positions and keys of as many timers as one tick handles."""
+        timers = takewhile(lambda item: item[0] < end, self._queue.items(positions))
+        return list(islice(timers, MAX_KEYS_PER_TICK))
 
     def _next_due_s(self) -> float:
-        """Return the cluster time at which the next key is due."""
+        """Return the cluster time at which the next key is due, ignoring old timers."""
         firsts = [position for lane in _LANES for position, _key in islice(self._queue.items(KeyRange(lane)), 1)]
-        return min((int(position[1 : 1 + _TIME_DIGITS]) / 1000 for position in firsts), default=math.inf)
+        exact = [position for position in firsts if position[0] == _BULK or position <= self._swept]
+        return min((int(position[1 : 1 + _TIME_DIGITS]) / 1000 for position in exact), default=math.inf)
 
     # Outcomes
 
