@@ -70,7 +70,7 @@ class Upkeep:
         has_work = self._has_work()
         if has_work or parts.expiry.has_backlog(driver.store):
             driver.ticker.notice_work()
-        if has_work or due_s >= self._chores_due_s:
+        if has_work or driver.store.applied_index != self._index_at_chores or due_s >= self._chores_due_s:
             # Half a tick less, so that a rounding error does not delay the chores by a whole rest.
             self._chores_due_s = due_s + CHORES_S - TICK_S / 2
             self._do_chores()
@@ -80,8 +80,7 @@ class Upkeep:
         """Return whether the chores are due at each tick."""
         driver = self._parts.driver
         return (
-            driver.store.applied_index != self._index_at_chores
-            or driver.raft.role is not self._role_at_chores
+            driver.raft.role is not self._role_at_chores
             or driver.storage.has_garbage  # The chores remove only a slice of the obsolete files.
             or driver.verifier.is_running  # They adapt its speed.
         )
