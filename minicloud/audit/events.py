@@ -107,6 +107,8 @@ def _token(action: str, *fields: str) -> Callable[[Store, commands.TokenCommand,
         if isinstance(outcome, TokenDone) and outcome.changed:
             token = store.tokens.get(command.name)
             rights = {} if token is None else {name: getattr(token, name) for name in _RIGHTS}
+            if token is not None and token.issuer:
+                rights |= {"issuer": token.issuer, "subject": token.subject}
             yield {"action": action, "token": command.name} | rights | {name: getattr(command, name) for name in fields}
 
     return events

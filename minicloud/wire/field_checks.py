@@ -5,6 +5,7 @@ Each check raises WireError.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from itertools import cycle
 from types import NoneType, UnionType
@@ -14,8 +15,8 @@ from msgspec import Struct, structs
 
 from minicloud.common.json_lines import MAX_INT
 from minicloud.common.keys import MAX_KEY_BYTES, key_problem, prefix_problem
-from minicloud.common.limits import MAX_FLAGS, MAX_VALUE_BYTES_LIMIT
-from minicloud.kv.commands import Digest, Flags, Id, Key, Prefix, Signed
+from minicloud.common.limits import MAX_FLAGS, MAX_VALUE_BYTES_LIMIT, TOKEN_NAME_CHARACTER
+from minicloud.kv.commands import Claim, Digest, Flags, Id, Key, Prefix, Signed, TokenName
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import is_id
 from minicloud.wire.limits import MAX_FINGERPRINT_BYTES
@@ -63,6 +64,17 @@ def _check_id(text: str) -> None:
         raise WireError("a name or an id has 1 to 64 letters, digits, dots, underscores and hyphens")
 
 
+def _check_token_name(text: str) -> None:
+    if not re.fullmatch(TOKEN_NAME_CHARACTER + "{1,64}", text):
+        raise WireError("a token's name has 1 to 64 letters, digits, dots, underscores, hyphens, @ and +")
+
+
+def _check_claim(text: str) -> None:
+    """The rules for a prefix also suit a claim: it is short, and has no control characters."""
+    if problem := prefix_problem("an issuer or a subject", text):
+        raise WireError(problem)
+
+
 def _check_digest(digest: bytes) -> None:
     if len(digest) != MAX_FINGERPRINT_BYTES:
         raise WireError(f"the hash of a token has {MAX_FINGERPRINT_BYTES} bytes")
@@ -74,6 +86,8 @@ _CHECKS: dict[object, Check] = {
     Key: check_key,
     Prefix: check_prefix,
     Id: _check_id,
+    TokenName: _check_token_name,
+    Claim: _check_claim,
     Digest: _check_digest,
     Flags: check_flags,
     Signed: _check_signed,

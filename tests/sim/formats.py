@@ -14,7 +14,7 @@ from tests.sim.world import World
 
 PREVIOUS_FORMAT = FORMAT - 1
 
-NEW_COMMAND = CreateToken("ann", bytes(32), admin=True)
+NEW_COMMAND = CreateToken("ci", bytes(32), issuer="https://issuer.test", subject="main")
 """A command that needs the newest format."""
 
 

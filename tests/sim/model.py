@@ -416,7 +416,9 @@ class Model:
     def _change_tokens(self, revision: int, command: Command) -> bool:
         tokens = self.tokens
         match command:
-            case CreateToken(name) if name not in tokens:
+            case CreateToken(name, issuer=issuer, subject=subject) if name not in tokens:
+                if issuer and any((each.issuer, each.subject) == (issuer, subject) for each in tokens.values()):
+                    return False
                 earlier = tuple(replace(each, ttl_revision=revision) for each in command.earlier)
                 tokens[name] = Token(create_revision=revision, **asdict(command) | {"earlier": earlier})
             case EditToken(name) if name in tokens:

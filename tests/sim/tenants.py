@@ -169,13 +169,18 @@ _RIGHTS = ({}, {"prefixes": ("run/",), "read_prefixes": ("shared/",)}, {"read_on
 
 
 class TokenClient(_Tenant):
-    """Creates a token, edits and rotates it, and revokes it. Another client may use the same name."""
+    """Creates a token, edits and rotates it, and revokes it. Another client may use the same name or subject."""
 
     async def _run(self) -> None:
         name = self._request.key
         digest = sha256(b"%a" % self._request.amount).digest()
         rights = _RIGHTS[int(self._request.amount * len(_RIGHTS))]
-        await self._insist(CreateToken(name, digest, ttl_ms=self._random.choice((0, self._request.ttl_ms)), **rights))
+        creations = (
+            CreateToken(name, digest, **rights),
+            CreateToken(name, digest, ttl_ms=self._request.ttl_ms, **rights),
+            CreateToken(name, digest, issuer="https://issuer.test", subject=f"job {digest[0] % 2}", **rights),
+        )
+        await self._insist(self._random.choice(creations))
         for _ in range(self._random.randrange(4)):
             await self._propose(self._change(name))
         await self._pause(self._random.expovariate(2.0))

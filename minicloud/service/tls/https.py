@@ -53,19 +53,24 @@ def authority_pem(tls: TlsSettings) -> bytes:
 
     Raises StartError if the file is invalid.
     """
-    if tls.ca is None:
+    return read_authority("tls.ca", tls.ca)
+
+
+def read_authority(setting: str, path: Path | None) -> bytes:
+    """Like :func:`authority_pem`, for the file in any setting."""
+    if path is None:
         return b""
     try:
-        pem = tls.ca.read_bytes()
+        pem = path.read_bytes()
     except OSError:
         pem = b""
     if not split_certificates(pem):
-        raise StartError(f"tls.ca: expected certificates in PEM, but cannot read any from {tls.ca}")
+        raise StartError(f"{setting}: expected certificates in PEM, but cannot read any from {path}")
     try:
         check_authority_pem(pem)
     except BAD_FILE as error:
         raise StartError(
-            f"tls.ca: expected whole certificates in PEM, but cannot use {tls.ca} ({why_file_is_bad(error)})"
+            f"{setting}: expected whole certificates in PEM, but cannot use {path} ({why_file_is_bad(error)})"
         ) from None
     return pem
 

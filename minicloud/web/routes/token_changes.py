@@ -137,6 +137,8 @@ async def rotate_token(site: Site, request: KvRequest[TokenOptions]) -> Response
     asked_ttl_ms = lifetime_ms(body.ttl)
     while True:
         token = await _current(site, request)
+        if token.issuer:
+            raise Code.BAD_BODY(f"JWTs prove the token {token.name!r}, so it has no secret to rotate.")
         ttl_ms = token.lifetime_ms if asked_ttl_ms is None else asked_ttl_ms
         now_s = await site.clocks.start_of_deadline_s() if grace_ms or ttl_ms else site.node.wall_s()
         secret, digest = issue_secret(site, now_s, ttl_ms)

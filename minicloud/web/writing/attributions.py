@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from minicloud.common.authors import ADMINISTRATOR, ANONYMOUS
-from minicloud.common.limits import MAX_NOTE_CHARACTERS
+from minicloud.common.limits import MAX_NOTE_CHARACTERS, TOKEN_NAME_CHARACTER
 from minicloud.http.problems import Code
 from minicloud.kv.history.versions import UNATTRIBUTED, Attribution
 from minicloud.node.writes.revocations import ByToken
@@ -38,7 +38,7 @@ NOTE = Header(
 _ADMINISTRATOR = Attribution(ADMINISTRATOR)
 _ANONYMOUS = Attribution(ANONYMOUS)
 
-_AUTHOR_PATTERN = "|".join(["[A-Za-z0-9._-]{1,64}", re.escape(ADMINISTRATOR), re.escape(ANONYMOUS)])
+_AUTHOR_PATTERN = "|".join([TOKEN_NAME_CHARACTER + "{1,64}", re.escape(ADMINISTRATOR), re.escape(ANONYMOUS)])
 
 # The type of a query parameter that names an author.
 AUTHOR = OptionKind(

@@ -1,0 +1,158 @@
+"""Keeps the public keys of an issuer of JWTs current.
+
+The keys come from a file, which ``service.credentials`` reads, or from the issuer itself, by OpenID
+Connect Discovery 1.0. A failed fetch keeps the last keys, so an outage of the issuer locks out only
+the JWTs with a new key. A well-formed JWKS always replaces them, because that is how an issuer
+withdraws a key.
+"""
+
+from __future__ import annotations
+
+import re
+from importlib import import_module
+from math import inf
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from minicloud import __version__
+from minicloud.common.text import printable
+from minicloud.http.outgoing.sender import RequestFailed, Sender
+from minicloud.web.jwts.key_sets import MAX_JWKS_BYTES, MIN_RSA_BITS, KeySet, read_key_set
+
+REFRESH_S = 3600.0
+
+PAUSE_S = 10.0  # The least time between two fetches, so that strangers cannot make a node flood the issuer.
+
+FETCH_TIMEOUT_S = 8.0  # for both documents together
+
+MAX_PROBLEM_CHARACTERS = 400  # A problem may quote the issuer's documents.
+
+_HTTPS_URL = re.compile(r"https://[!-~]+")
+
+_HEADERS = (("User-Agent", f"minicloud/{__version__}"),)
+
+_NO_USABLE_KEY = f"its JWKS has no key with a kid for RS256 with at least {MIN_RSA_BITS} bits, or for ECDSA"
+
+_log = Logger()
+
+
+class _Discovery(msgspec.Struct):
+    issuer: str
+    jwks_uri: str
+
+
+class Issuer:
+    """One entry of ``jwt_issuers``. ``sender`` is None if the keys come from a file."""
+
+    def __init__(self, name: str, audience: str, sender: Sender | None, reactor: Any) -> None:
+        import_module("jwt")  # Later, the import would stall a node that already serves.
+        self.name = name
+        self.audience = audience
+        self.sender = sender
+        self.keys: KeySet = {}  # This object is replaced whenever a key changes, and only then.
+        self.problem = ""  # Why the last fetch has failed, or why there are no keys.
+        self._reactor = reactor
+        self._fetching: Deferred[None] | None = None
+        self._next_fetch_at = -inf  # the earliest time
+        self._timer: IDelayedCall | None = None
+        self._waiters: dict[Deferred[bool], IDelayedCall] = {}  # with the timeout of each
+
+    def use(self, keys: KeySet) -> None:
+        if keys != self.keys:
+            self.keys = keys
+        self._report("" if keys else _NO_USABLE_KEY)
+
+    def refresh(self) -> None:
+        """Begin a fetch, unless one is running, or the last one was too recent."""
+        now = self._reactor.seconds()
+        if self.sender is not None and self._fetching is None and now >= self._next_fetch_at:
+            self._next_fetch_at = now + PAUSE_S
+            self._cancel_timer()
+            fetching = Deferred.fromCoroutine(self._fetch(self.sender))
+            self._fetching = None if fetching.called else fetching
+
+    def wait_for_fetch(self, timeout_s: float) -> Deferred[bool]:
+        """The result says whether a running fetch has succeeded in time."""
+        waiter: Deferred[bool] = Deferred(lambda cancelled: self._waiters.pop(cancelled).cancel())
+        if self._fetching is None:
+            waiter.callback(False)
+        else:
+            self._waiters[waiter] = self._reactor.callLater(timeout_s, self._wake, waiter, has_succeeded=False)
+        return waiter
+
+    def stop(self) -> None:
+        self._next_fetch_at = inf
+        self._cancel_timer()
+        if self._fetching is not None:
+            self._fetching.cancel()
+
+    async def _fetch(self, sender: Sender) -> None:
+        has_succeeded = False
+        try:
+            self.use(await self._download(sender))
+            has_succeeded = True
+        except (RequestFailed, ValueError) as error:
+            self._report(printable(str(error))[:MAX_PROBLEM_CHARACTERS])
+        except CancelledError:
+            pass
+        finally:
+            self._fetching = None
+            sender.close()  # An idle connection could be dead by the next fetch.
+            if self._next_fetch_at < inf:
+                self._timer = self._reactor.callLater(REFRESH_S if has_succeeded else PAUSE_S, self._refresh_when_due)
+            for waiter in list(self._waiters):
+                self._wake(waiter, has_succeeded=has_succeeded)
+
+    async def _download(self, sender: Sender) -> KeySet:
+        """Raises RequestFailed or ValueError."""
+        until_s = self._reactor.seconds() + FETCH_TIMEOUT_S
+
+        async def get(url: str) -> bytes:
+            left_s = max(0.0, until_s - self._reactor.seconds())
+            try:
+                response = await sender.fetch("GET", url, _HEADERS, timeout_s=left_s, max_bytes=MAX_JWKS_BYTES)
+            except RequestFailed as error:
+                raise RequestFailed(f"{url}: {error}") from error
+            if response.status != 200:
+                raise RequestFailed(f"{url}: status {response.status}")
+            return response.body
+
+        discovery = await get(self.name.removesuffix("/") + "/.well-known/openid-configuration")
+        return read_key_set(await get(self._jwks_url(discovery)))
+
+    def _jwks_url(self, discovery: bytes) -> str:
+        """Raises ValueError. See OpenID Connect Discovery 1.0, section 4.3."""
+        try:
+            found = msgspec.json.decode(discovery, type=_Discovery)
+        except (ValueError, RecursionError):
+            raise ValueError('expected a discovery document, which is JSON with "issuer" and "jwks_uri"') from None
+        if found.issuer != self.name:
+            raise ValueError(f"its discovery document names another issuer, {found.issuer!r}")
+        if not _HTTPS_URL.fullmatch(found.jwks_uri):
+            raise ValueError(f"its jwks_uri is no https:// URL: {found.jwks_uri!r}")
+        return found.jwks_uri
+
+    def _refresh_when_due(self) -> None:
+        self._next_fetch_at = -inf  # The timer has kept the pause, but may run a moment early.
+        self.refresh()
+
+    def _wake(self, waiter: Deferred[bool], *, has_succeeded: bool) -> None:
+        if (timer := self._waiters.pop(waiter, None)) is not None:
+            if timer.active():
+                timer.cancel()
+            waiter.callback(has_succeeded)
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+
+    def _report(self, problem: str) -> None:
+        if problem and problem != self.problem:
+            _log.warn("cannot get the keys of the issuer {issuer}: {reason}", issuer=self.name, reason=problem)
+        elif self.problem and not problem:
+            _log.info("has got the keys of the issuer {issuer}", issuer=self.name)
+        self.problem = problem
