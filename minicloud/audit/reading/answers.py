@@ -1,0 +1,254 @@
+"""Turns a question and the lines of an archive into the lists of an answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack
+from typing import Any, NamedTuple
+
+from attrs import frozen
+
+from minicloud.audit.format import ACCESS, CHANGES
+from minicloud.audit.reading.archive import Archive
+from minicloud.audit.reading.evidence import Evidence
+from minicloud.audit.reading.lines import ALWAYS, FOREVER, HOUR_MS, Line, Period, later
+from minicloud.audit.reading.rows import SortedRows, Tally
+from minicloud.audit.reading.tokens import TokenChanges
+from minicloud.audit.reading.values import Reader, Values
+from minicloud.common.authors import ADMINISTRATOR
+
+Row = dict[str, Any]
+
+_READ = "read"
+_REFUSED = "refused"
+_MANY = "\0many"  # The mark of such a line. Other lines are marked with their delimiter or their route.
+
+
+class Question(NamedTuple):
+    key: str | None = None
+    by: str | None = None
+    period: Period = Period()
+
+
+class Answer(NamedTuple):
+    """A list can be longer than fits into memory, so it can be iterated only once."""
+
+    changes: Iterable[bytes] | None  # Lines of JSON, as in the files. None if nobody has asked for them.
+    lists: dict[str, Iterable[Row]]
+    notes: list[str]
+    missing: list[str]
+
+
+def answer(archive: Archive, question: Question, now: str, cleanup: ExitStack) -> Answer:
+    """Read all files. ``cleanup`` removes the temporary files of the lists. Raises OSError."""
+    if question.key is None:
+        return _AuthorInquiry(archive, question, cleanup).answer()
+    return _KeyInquiry(archive, question, cleanup, question.key, now).answer()
+
+
+class _Inquiry:
+    """Keeps what a question needs from the lines, in one pass over the files."""
+
+    def __init__(self, archive: Archive, question: Question, cleanup: ExitStack) -> None:
+        self._archive = archive
+        self._by = question.by
+        self._period = question.period
+        self._cleanup = cleanup
+        self._changes = SortedRows(cleanup)
+        self._count = 0
+        self._reads = Tally(cleanup)
+        self._refusals = Tally(cleanup)
+        self._authors_of_many: set[str] = set()
+
+    def _is_asked(self, by: str | None, time: str | None) -> bool:
+        """A change whose time is unknown may be of any period."""
+        since, until = self._period
+        return (self._by is None or by == self._by) and (not time or since <= time < until)
+
+    def _asked_accesses(self) -> Iterator[Line]:
+        by, until = self._by, self._period.until
+        earliest = later(self._period.since, -HOUR_MS)
+        for line, _ in self._archive.lines(ACCESS):
+            if (by is None or line.by == by) and (not line.time or earliest < line.time < until):
+                if line.many:
+                    self._authors_of_many.add(line.by or "")
+                yield line
+
+    def _keep_change(self, line: Line, text: bytes, *, is_shown: bool = True) -> None:
+        """Two releases may word a change differently, so repeats are not found by their text."""
+        self._count += 1
+        identity = hash((line.time, line.action, line.key, line.prefix, line.token, line.member))
+        self._changes.add((line.revision, self._count, line.time or ALWAYS, identity, line.action, is_shown and text))
+
+    def _ordered_changes(self, evidence: Evidence) -> Iterable[tuple[Any, ...]]:
+        """A row ends with the revision, a number, the time, a hash, the action and the text."""
+        if not evidence.has_revisions_twice:
+            return _Distinct(self._changes)
+        by_time = SortedRows(self._cleanup)
+        for row in _Distinct(self._changes):
+            by_time.add((row[2], *row))
+        return by_time
+
+    def _finish(
+        self, evidence: Evidence, changes: Iterable[tuple[Any, ...]] | None, lists: dict[str, Iterable[Row]]
+    ) -> Answer:
+        nodes = [{"node": node, "first": first or None, "last": last or None} for node, first, last in evidence.lives]
+        notes = evidence.notes()
+        if self._authors_of_many:
+            names = ", ".join(sorted(self._authors_of_many))
+            notes.insert(0, f"These authors have asked for too many keys for a line each, and count for all: {names}.")
+        texts = None if changes is None else (row[-1] for row in changes if row[-1])
+        return Answer(texts, lists | {"nodes": nodes}, notes, evidence.missing())
+
+
+@frozen
+class _Distinct:
+    """The kept changes without their repeats."""
+
+    rows: SortedRows
+
+    def __iter__(self) -> Iterator[tuple[Any, ...]]:
+        revision = None
+        seen: set[int] = set()
+        for row in self.rows:
+            if row[0] != revision:
+                revision, seen = row[0], set()
+            if row[3] not in seen:
+                seen.add(row[3])
+                yield row
+
+
+class _AuthorInquiry(_Inquiry):
+    """Who has done anything, or what has one author done?"""
+
+    def answer(self) -> Answer:
+        authors = Tally(self._cleanup)
+        has_details = self._by is not None
+        for line, text in self._archive.lines(CHANGES):
+            if self._is_asked(line.by, line.time):
+                authors.add(line.by or "", line.time or ALWAYS, None)
+                if has_details:
+                    self._keep_change(line, text)
+        for line in self._asked_accesses():
+            authors.add(line.by or "", line.time or ALWAYS, line.address, _REFUSED if line.action == _REFUSED else "")
+            if has_details:
+                self._add_access(line)
+        evidence = Evidence(self._archive, self._period)
+        summary = (_row(*row[:4]) | {"refused": _REFUSED in row[4]} for row in authors)
+        if not has_details:
+            return self._finish(evidence, None, {"authors": summary})
+        lists = {"reads": self._read_rows(), "refusals": self._refusal_rows(), "authors": summary}
+        return self._finish(evidence, self._ordered_changes(evidence), dict(lists))
+
+    def _add_access(self, line: Line) -> None:
+        """A row's name is its key or prefix, and then a letter that says which it is."""
+        name = f"{line.key}\0k" if line.key is not None else f"{line.prefix}\0p" if line.prefix is not None else "\0-"
+        if line.action == _READ:
+            self._reads.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.delimiter or "")
+        elif line.action == _REFUSED:
+            self._refusals.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.route or "")
+
+    def _read_rows(self) -> Iterator[Row]:
+        for name, first, last, addresses, marks in self._reads:
+            row = self._named_row(name, first, last, addresses, marks)
+            if len(marks) == 1 and (delimiter := marks.pop()) and delimiter != _MANY:
+                row["delimiter"] = delimiter
+            yield row
+
+    def _refusal_rows(self) -> Iterator[Row]:
+        for name, first, last, addresses, marks in self._refusals:
+            yield self._named_row(name, first, last, addresses, marks) | {"routes": _routes(marks)}
+
+    def _named_row(self, name: str, first: str, last: str, addresses: list[str], marks: set[str]) -> Row:
+        row: Row = {
+            "by": self._by,
+            "key": name[:-2] if name[-1] == "k" else None,
+            "prefix": name[:-2] if name[-1] == "p" else None,
+            "addresses": addresses,
+            "first": first or None,
+            "last": last or None,
+        }
+        if _MANY in marks:
+            row["many"] = True
+        return row
+
+
+class _KeyInquiry(_Inquiry):
+    """Who has changed and read a key, and who could have read it?"""
+
+    def __init__(self, archive: Archive, question: Question, cleanup: ExitStack, key: str, now: str) -> None:
+        super().__init__(archive, question, cleanup)
+        self._key = key
+        self._now = now
+        self._tokens = TokenChanges(key, cleanup)
+        self._readers: dict[str, Reader] = {}
+
+    def answer(self) -> Answer:
+        self._read_changes()
+        self._read_accesses()
+        evidence = Evidence(self._archive, self._period)
+        changes = self._ordered_changes(evidence)
+        refusals = (_row(*row[:4]) | {"routes": _routes(row[4])} for row in self._refusals)
+        lists = {
+            "reads": self._read_rows(evidence, changes),
+            "refusals": refusals,
+            "tokens": self._token_rows(evidence),
+        }
+        result = self._finish(evidence, changes, dict(lists))
+        result.notes.append("Everybody could read the key, unless auth_reads was on.")
+        return result
+
+    def _read_changes(self) -> None:
+        """A value or a right from before the period still counts within it."""
+        key = self._key
+        for line, text in self._archive.lines(CHANGES):
+            if line.token is not None:
+                self._tokens.add(line, len(self._archive.stretches) - 1)
+            elif line.key == key or line.action == "restore" or (line.action == "forget" and line.covers(key)):
+                self._keep_change(line, text, is_shown=self._is_asked(line.by, line.time))
+
+    def _read_accesses(self) -> None:
+        key = self._key
+        for line in self._asked_accesses():
+            if not line.covers(key):
+                continue
+            by = line.by or ""
+            if line.action == _READ:
+                self._reads.add(by, line.time or ALWAYS, line.address)
+                if (reader := self._readers.get(by)) is None:
+                    reader = self._readers[by] = Reader()
+                reader.add(line, key)
+            elif line.action == _REFUSED:
+                self._refusals.add(by, line.time or ALWAYS, line.address, line.route or "")
+
+    def _read_rows(self, evidence: Evidence, changes: Iterable[tuple[Any, ...]]) -> Iterator[Row]:
+        if not self._readers:
+            return
+        if any(reader.open_time is not None for reader in self._readers.values()):
+            for grant in self._tokens.grants(self._archive, evidence, self._now):
+                if grant.token in self._readers:
+                    self._readers[grant.token].limit_by(grant, evidence)
+        puts = ((row[-6], row[-4]) for row in changes if row[-2] in ("put", "restore"))
+        values = Values(puts, evidence, self._period)
+        for by, first, last, addresses, _ in self._reads:
+            yield _row(by, first, last, addresses) | {"revision": values.newest_seen_by(self._readers[by])}
+
+    def _token_rows(self, evidence: Evidence) -> Iterator[Row]:
+        if self._by in (None, ADMINISTRATOR):
+            yield {"token": ADMINISTRATOR, "from": None, "to": None}
+        for grant in self._tokens.grants(self._archive, evidence, self._now):
+            if self._by in (None, grant.token) and self._period.touches(grant.since, grant.until):
+                row = {"token": grant.token, "from": grant.since or None, "to": grant.until}
+                if grant.until == FOREVER:
+                    row["to"] = None
+                if grant.issuer:
+                    row |= {"issuer": grant.issuer, "subject": grant.subject}
+                yield row | {"cluster": grant.cluster} if len(evidence.histories) > 1 else row
+
+
+def _row(by: str, first: str, last: str, addresses: list[str]) -> Row:
+    return {"by": by or None, "addresses": addresses, "first": first or None, "last": last or None}
+
+
+def _routes(marks: set[str]) -> list[str]:
+    return sorted(marks - {"", _MANY})

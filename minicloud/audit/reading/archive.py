@@ -1,0 +1,230 @@
+"""Reads the files of several nodes once, and keeps an outline of what each of them holds.
+
+The files overlap in every way: all nodes have the same changes, a backup is the beginning of a
+later file, and a node repeats lines after a crash. Nothing here relies on the files' order.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from attrs import Factory, define
+
+from minicloud.audit.format import ACCESS, CHANGES, GAP, START, checksum
+from minicloud.audit.reading.files import batches_of_lines, find_files
+from minicloud.audit.reading.lines import ALWAYS, Line, milliseconds
+
+_decode = msgspec.json.Decoder(Line).decode
+
+
+@define(eq=False)
+class Span:
+    """The revisions from ``low`` to ``high``, of which a stretch has every line."""
+
+    low: int
+    high: int
+    began: str  # The earlier revisions are older than this time.
+    # The revisions that have a line, and their Unix times in milliseconds.
+    revisions: array[int] = Factory(lambda: array("q"))
+    times: array[int] = Factory(lambda: array("q"))
+
+
+@define(eq=False)
+class Stretch:
+    """Lines that follow each other in a file. A ``start`` or a damaged line ends a stretch."""
+
+    stem: str
+    folder: Path
+    start: Line | None  # None in a file of 0.22, and after a damaged line.
+    first: Line  # Apart from ``start``, unless that is the only line.
+    last: Line
+    head: str  # The checksum of the latest ``start``, or else of the file's first line. Copies share it.
+    node: str = ""
+    cluster_id: str = ""
+    is_of_0_22: bool = False
+    follows_damage: bool = False
+    precedes_damage: bool = False
+    end: str = ""  # The checksum of the last line.
+    count: int = 0
+    spans: list[Span] = Factory(list)  # Only for changes.
+    gaps: list[Line] = Factory(list)  # Only for accesses.
+
+    @property
+    def cluster(self) -> str:
+        return _first_id(self.cluster_id)
+
+    @property
+    def began(self) -> str:
+        return (self.start or self.first).time or ALWAYS
+
+    @property
+    def ended(self) -> str:
+        """A new node's first changes are older than their ``start``."""
+        return max(self.began, self.last.time or ALWAYS)
+
+    @property
+    def is_unchained(self) -> bool:
+        """Whether the stretch does not say which line came before it."""
+        return not self.follows_damage and (self.start is None or self.start.previous is None)
+
+    def add_change(self, line: Line, revision: int) -> None:
+        """Most revisions have no line, so only ``start`` and ``gap`` tell what a stretch covers."""
+        if not self.spans:
+            self.spans.append(Span(self._lowest_revision(line, revision), 0, self.began))
+        span = self.spans[-1]
+        if isinstance(line.gap_from, int):
+            span.high = max(span.high, line.gap_from - 1)
+            self.spans.append(Span(revision + 1, revision, line.time or ALWAYS))
+            return
+        if revision < span.high:  # 0.22 writes no ``start`` before the lines that it repeats.
+            span = Span(revision, 0, line.time or ALWAYS)
+            self.spans.append(span)
+        span.high = revision
+        span.revisions.append(revision)
+        span.times.append(milliseconds(line.time))
+
+    def _lowest_revision(self, line: Line, revision: int) -> int:
+        """A revision can have many lines, and the earlier ones may be in the part before."""
+        lowest = line.gap_from if isinstance(line.gap_from, int) else revision
+        if self.follows_damage:
+            return lowest + 1
+        before = self.start.revision if self.start is not None and self.start.previous else None
+        return lowest if before is None or lowest < before else before + 1
+
+
+class _Position(msgspec.Struct):
+    cluster_id: str
+
+
+def _cluster_in(folder: Path) -> str:
+    """In 0.22, only the file ``position`` names the cluster."""
+    with suppress(OSError, ValueError):
+        return _first_id(msgspec.json.decode((folder / "position").read_bytes(), type=_Position).cluster_id)
+    return ""
+
+
+def _first_id(cluster_id: str) -> str:
+    """A recovery adds to a cluster's id, but its revisions and its tokens go on."""
+    return cluster_id.partition(".")[0]
+
+
+class Archive:
+    """First read :meth:`lines` of both stems, and then call :meth:`name_origins`."""
+
+    def __init__(self, folders: Iterable[Path]) -> None:
+        """Raises OSError."""
+        self.files = find_files(folders)
+        self.stretches: list[Stretch] = []
+        self.damaged_lines: Counter[Path] = Counter()
+        self.unreadable: list[Path] = []  # Damaged files without any whole line.
+        self.member_lines: list[tuple[Stretch, Line]] = []
+        self.nameless: set[str] = set()  # The folders whose files, of 0.22, name no node.
+        self._node_of_folder: dict[Path, str] = {}
+
+    def lines(self, stem: str) -> Iterator[tuple[Line, bytes]]:
+        """Yield each line but ``start`` and ``gap``, with its text. It is in the last stretch."""
+        for path in self.files[stem]:
+            count = len(self.stretches)
+            yield from self._lines_of(path, stem)
+            if len(self.stretches) == count and self.damaged_lines.pop(path, 0):
+                self.unreadable.append(path)
+
+    def _lines_of(self, path: Path, stem: str) -> Iterator[tuple[Line, bytes]]:  # noqa: C901 - calls are slow
+        stretch: Stretch | None = None
+        last_text = b""
+        is_open = False  # Whether ``stretch`` goes on.
+        has_changes = stem == CHANGES
+        for texts, must_be_whole in batches_of_lines(path):
+            for text in texts:
+                try:
+                    line = _decode(text)
+                    if has_changes and line.revision is None:
+                        raise ValueError("a change has a revision")
+                except (ValueError, RecursionError):
+                    if must_be_whole and text.strip():
+                        self.damaged_lines[path] += 1
+                        is_open = False
+                    continue
+                action = line.action
+                if stretch is None or not is_open or action == START:
+                    self._end(stretch, last_text, is_damaged=not is_open)
+                    stretch = self._begin(path, stem, line, text, stretch)
+                    is_open = True
+                last, stretch.last, last_text = stretch.last, line, text
+                if action == START:
+                    continue
+                if not stretch.count:
+                    stretch.first = line
+                stretch.count += 1
+                if has_changes:
+                    if line.revision != last.revision or line.time != last.time or stretch.count == 1 or action == GAP:
+                        stretch.add_change(line, line.revision or 0)
+                    if line.member is not None:
+                        self.member_lines.append((stretch, line))
+                elif action == GAP:
+                    stretch.gaps.append(line)
+                if action != GAP:
+                    yield line, text
+        self._end(stretch, last_text, is_damaged=not is_open)
+
+    def _begin(self, path: Path, stem: str, line: Line, text: bytes, before: Stretch | None) -> Stretch:
+        stretch = Stretch(stem, path.parent, None, line, line, checksum(text))
+        if line.action == START:
+            stretch.start, stretch.node, stretch.cluster_id = line, line.node or "", line.cluster or ""
+        elif before is None:
+            stretch.follows_damage = path in self.damaged_lines
+            stretch.is_of_0_22 = not stretch.follows_damage
+        else:
+            stretch.follows_damage = True
+            stretch.head, stretch.node, stretch.cluster_id = before.head, before.node, before.cluster_id
+        self.stretches.append(stretch)
+        return stretch
+
+    @staticmethod
+    def _end(stretch: Stretch | None, last_text: bytes, *, is_damaged: bool) -> None:
+        if stretch is not None:
+            stretch.end = checksum(last_text)
+            stretch.precedes_damage = is_damaged
+
+    def name_origins(self) -> None:
+        """Give lines without a ``start`` the node and the cluster of their folder's first one."""
+        nodes: dict[Path, str] = {}
+        clusters: dict[Path, str] = {}
+        for stretch in sorted(self.stretches, key=lambda stretch: stretch.began):
+            if stretch.node:
+                nodes.setdefault(stretch.folder, stretch.node)
+            if stretch.cluster:
+                clusters.setdefault(stretch.folder, stretch.cluster)
+        folders = dict.fromkeys(path.parent for paths in self.files.values() for path in paths)
+        clusters |= {folder: found for folder in folders if folder not in clusters and (found := _cluster_in(folder))}
+        known = {*nodes.values(), *(line.member for _, line in self.member_lines)}
+        any_cluster = next(iter(clusters.values()), "")
+        for folder in folders:
+            if folder not in nodes:
+                nodes[folder] = next((part for part in reversed(folder.absolute().parts) if part in known), str(folder))
+                if nodes[folder] not in known:
+                    self.nameless.add(nodes[folder])
+        for stretch in self.stretches:
+            stretch.node = stretch.node or nodes[stretch.folder]
+            if stretch.stem == CHANGES:
+                stretch.cluster_id = stretch.cluster_id or clusters.get(stretch.folder, any_cluster)
+        self._node_of_folder = nodes
+
+    def nodes_with_access_files(self) -> set[str]:
+        """A node that nobody has asked has an empty file."""
+        folders = {path.parent for path in self.files[ACCESS]}
+        named = {stretch.node for stretch in self.stretches if stretch.folder in folders}
+        return named | {self._node_of_folder[folder] for folder in folders}
+
+    def by_node(self, stem: str | None = None) -> dict[str, list[Stretch]]:
+        """Return each node's stretches, the oldest first."""
+        groups = defaultdict(list)
+        for stretch in sorted(self.stretches, key=lambda stretch: (stretch.node, stretch.began)):
+            if stem in (None, stretch.stem):
+                groups[stretch.node].append(stretch)
+        return groups

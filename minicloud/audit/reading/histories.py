@@ -1,0 +1,204 @@
+"""Joins the changes of a cluster's nodes, and finds those that are missing or undone.
+
+If all data folders were put back to an earlier state, the cluster forgets its later changes, and
+uses their revisions again. No line says so. But the files then disagree: one has a line for a
+revision, and another has a different line for it, or none.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import groupby
+from typing import NamedTuple
+
+from minicloud.audit.format import CHANGES
+from minicloud.audit.reading.archive import Archive, Span, Stretch
+from minicloud.audit.reading.lines import ALWAYS, FOREVER
+from minicloud.common.timestamps import time_text
+
+# An *entry* is a revision and its time in one number, because a million tuples would take 120 MB.
+_TIME_BITS = 48
+_TIME_MASK = 2**_TIME_BITS - 1
+
+
+class Rollback(NamedTuple):
+    """Between two Unix times, the cluster has lost its revisions from ``first`` to ``last``."""
+
+    first: int
+    last: int
+    after_ms: int
+    before_ms: int
+
+    def undoes(self, revision: int, time_ms: int) -> bool:
+        return revision >= self.first and time_ms < self.before_ms
+
+
+class Hole(NamedTuple):
+    """No node has all lines of these revisions, which were made between the two times."""
+
+    first: int
+    last: int
+    since: str
+    until: str
+
+
+class _Cover(NamedTuple):
+    """What a span covers, in the light of the stretches around it."""
+
+    low: int
+    began: str
+    high: int
+    ended_ms: int
+
+
+class History:
+    def __init__(self, stretches: list[Stretch]) -> None:
+        """``stretches`` has all changes of one cluster."""
+        self.stretches = stretches
+        self.began = min(stretch.first.time or stretch.began for stretch in stretches)
+        self._spans = [span for stretch in stretches for span in stretch.spans]
+        everything = (_entry(*pair) for span in self._spans for pair in zip(span.revisions, span.times, strict=True))
+        self._entries = [entry for entry, _ in groupby(sorted(everything))]
+        self.last_revision = max((span.high for span in self._spans), default=0)
+        self.rollbacks = self._find_rollbacks()
+        self.holes = sorted(set(self._find_holes()))
+        self._entries = []
+
+    def lacks_any(self, first: int, last: int) -> bool:
+        """Return whether a revision in this range may have a line that we have not seen."""
+        is_in_hole = any(hole.first <= last and hole.last >= first for hole in self.holes)
+        return first <= last and (is_in_hole or last > self.last_revision)
+
+    # Revisions that were used twice
+
+    def _find_rollbacks(self) -> list[Rollback]:
+        rollbacks: list[Rollback] = []
+        for newer_ms, older, newer in sorted({each for span in self._spans for each in self._contradictions(span)}):
+            revision, time_ms = _parts(older)
+            if any(each.undoes(revision, time_ms) for each in rollbacks):
+                continue
+            # A power loss can take lines from the middle of a file. Then another file has both.
+            if any(_has(span, older) and _has(span, newer) for span in self._spans):
+                continue
+            later = map(_parts, self._entries[self._index_of(revision) :])
+            undone = (each for each in later if time_ms <= each[1] < newer_ms)
+            last, after_ms = max(undone, key=lambda each: each[::-1])
+            rollbacks.append(Rollback(revision, last, after_ms, newer_ms))
+        return rollbacks
+
+    def _contradictions(self, span: Span) -> Iterator[tuple[int, int, int]]:
+        """Find the entries that the span passes over, although they are older than its next entry.
+
+        Yield the time of that next entry, the older entry, and the next entry.
+        """
+        if not span.revisions:
+            return
+        begin = self._index_of(min(span.low, span.revisions[0]))
+        end = self._index_of(span.revisions[-1] + 1)
+        if end - begin == len(span.revisions):
+            return
+        found_ms = 0
+        for index in range(begin, end):
+            revision, time_ms = _parts(entry := self._entries[index])
+            if time_ms < found_ms:
+                continue
+            own = bisect_left(span.revisions, revision)
+            if time_ms < span.times[own]:
+                found_ms = span.times[own]
+                yield found_ms, entry, _entry(span.revisions[own], found_ms)
+
+    def _index_of(self, revision: int) -> int:
+        return bisect_left(self._entries, _entry(revision, 0))
+
+    # Revisions that no node has
+
+    def _find_holes(self) -> Iterator[Hole]:
+        """Between two rollbacks lies an *era*. Two eras share only the revisions that were kept."""
+        covers = list(self._covers())
+        borders = [each.before_ms for each in self.rollbacks]
+        for era in range(len(borders) + 1):
+            shared = []
+            for cover in covers:
+                one, other = sorted((era, bisect_right(borders, cover.ended_ms)))
+                high = min([cover.high, *(each.first - 1 for each in self.rollbacks[one:other])])
+                if one == other or cover.low <= high:
+                    shared.append(cover._replace(high=high))
+            yield from self._uncovered(shared)
+
+    def _uncovered(self, covers: list[_Cover]) -> Iterator[Hole]:
+        reached = 0
+        for cover in sorted(covers):
+            if cover.low > reached + 1:
+                since = self._time_up_to(reached)
+                # If a clock is wrong, it is better to report a hole for too long a period.
+                yield Hole(reached + 1, cover.low - 1, since, cover.began if cover.began > since else FOREVER)
+            reached = max(reached, cover.high, cover.low - 1)
+
+    def _time_up_to(self, revision: int) -> str:
+        index = self._index_of(revision + 1)
+        return (index and time_text(_parts(self._entries[index - 1])[1])) or ALWAYS
+
+    def _covers(self) -> Iterator[_Cover]:
+        by_node = defaultdict(list)
+        for stretch in self.stretches:
+            by_node[stretch.node].append(stretch)
+        for stretches in by_node.values():
+            ends = {stretch.end for stretch in stretches}
+            starts = [stretch.start for stretch in stretches if stretch.start is not None]
+            # The last line of each of these revisions is in a file that we lack.
+            unfinished = {start.revision for start in starts if start.previous and start.previous not in ends}
+            reached = 0
+            for stretch in sorted((each for each in stretches if each.spans), key=lambda each: each.spans[0].low):
+                yield from _covers_of(stretch, reached, unfinished)
+                reached = max(reached, *(span.high for span in stretch.spans))
+
+
+def _covers_of(stretch: Stretch, reached: int, unfinished: set[int | None]) -> Iterator[_Cover]:
+    """``reached`` is the highest revision in the node's earlier stretches."""
+    ended_ms = max((span.times[-1] for span in stretch.spans if span.times), default=0)
+    for span in stretch.spans:
+        low, high = span.low, span.high
+        if span is stretch.spans[0] and stretch.is_unchained and reached:
+            low = min(low, reached + 1)  # 0.22 cannot show that a piece is missing.
+        if span is stretch.spans[-1] and (stretch.precedes_damage or high in unfinished):
+            yield _Cover(high + 1, FOREVER, high, ended_ms)  # This covers nothing, but the revision exists.
+            high -= 1
+        yield _Cover(low, span.began, high, span.times[-1] if span.times else ended_ms)
+
+
+def _entry(revision: int, time_ms: int) -> int:
+    return revision << _TIME_BITS | time_ms
+
+
+def _parts(entry: int) -> tuple[int, int]:
+    return entry >> _TIME_BITS, entry & _TIME_MASK
+
+
+def _has(span: Span, entry: int) -> bool:
+    revision, time_ms = _parts(entry)
+    index = bisect_left(span.revisions, revision)
+    return index < len(span.revisions) and (span.revisions[index], span.times[index]) == (revision, time_ms)
+
+
+def histories_of(archive: Archive) -> dict[str, History]:
+    """Return the history of each cluster, the oldest first."""
+    by_cluster = defaultdict(list)
+    for stretch in archive.stretches:
+        if stretch.stem == CHANGES:
+            by_cluster[stretch.cluster].append(stretch)
+    histories = {cluster: History(stretches) for cluster, stretches in by_cluster.items()}
+    return dict(sorted(histories.items(), key=lambda item: item[1].began))
+
+
+def ends_of_clusters(histories: dict[str, History]) -> dict[str, str]:
+    """Return when each cluster was given up, if one of its folders goes on with another."""
+    ends: dict[str, str] = {}
+    for cluster, history in histories.items():
+        folders = {stretch.folder for stretch in history.stretches}
+        ended = max(stretch.ended for stretch in history.stretches)
+        for other in histories.values():
+            if other.began > ended and any(stretch.folder in folders for stretch in other.stretches):
+                ends.setdefault(cluster, other.began)
+    return ends

@@ -1,0 +1,88 @@
+"""A line of the audit log as its reader sees it, and the times in it.
+
+Times stay text, because their form sorts in their order.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, NamedTuple
+
+from msgspec import Meta, Struct
+
+from minicloud.common.timestamps import time_text
+
+# These sort before and after every time.
+ALWAYS = ""
+FOREVER = "~"
+
+HOUR_MS = 3600 * 1000  # A line of ``access.jsonl`` stands for the requests of that long.
+
+CUT = "…"  # Ends a name of which a line shows only the beginning.
+
+Revision = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Time = Annotated[str, Meta(pattern=r"^[0-9]{4}-..-..T.{8,18}Z$")]
+
+
+class Line(Struct, gc=False, rename={"gap_from": "from", "gap_to": "to"}):
+    """The fields that an answer depends on. ``docs/audit.md`` explains them."""
+
+    action: str
+    time: Time | None
+    by: str | None = None
+    revision: Revision | None = None
+    key: str | None = None
+    prefix: str | None = None
+    note: str | None = None
+    # Of an access.
+    address: str | None = None
+    delimiter: str | None = None
+    route: str | None = None
+    many: bool = False
+    # Of a token's change. Only a token that goes on has ``prefixes``.
+    token: str | None = None
+    prefixes: tuple[str, ...] | None = None
+    read_prefixes: tuple[str, ...] = ()
+    ttl_ms: int = 0
+    issuer: str | None = None
+    subject: str | None = None
+    member: str | None = None
+    # Of a start.
+    node: str | None = None
+    cluster: str | None = None
+    previous: str | None = None
+    gap_from: Revision | Time | None = None
+    gap_to: Revision | Time | None = None
+
+    def covers(self, key: str) -> bool:
+        """Return whether the line's key or prefix might mean this key."""
+        name = self.prefix if self.key is None else self.key
+        if name is None:
+            return False
+        if name.endswith(CUT):
+            return key.startswith(name[:-1]) and key != name[:-1]
+        if self.key is not None:
+            return key == name
+        return key.startswith(name) and not (self.delimiter and self.delimiter in key[len(name) :])
+
+
+class Period(NamedTuple):
+    since: str = ALWAYS
+    until: str = FOREVER  # The first moment after the period.
+
+    def touches(self, first: str, last: str) -> bool:
+        return first < self.until and last >= self.since
+
+
+def milliseconds(time: str | None) -> int:
+    """Return a Unix time, or 0 if it is unknown."""
+    try:
+        return max(0, round(datetime.fromisoformat(time or "").timestamp() * 1000))
+    except ValueError:
+        return 0
+
+
+def later(time: str, by_ms: int) -> str:
+    if time in (ALWAYS, FOREVER):
+        return time
+    return time_text(milliseconds(time) + by_ms) or (FOREVER if by_ms > 0 else ALWAYS)

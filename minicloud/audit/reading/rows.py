@@ -1,0 +1,104 @@
+"""Sorts and sums up more rows than fit into memory."""
+
+from __future__ import annotations
+
+import heapq
+import pickle
+from collections.abc import Iterator
+from contextlib import ExitStack
+from itertools import chain
+from tempfile import TemporaryFile
+from typing import IO, Any
+
+MAX_HELD_ROWS = 50_000  # In memory, for each list. A row takes about 500 bytes.
+BATCH_ROWS = 500  # While sorted files are merged, that many rows of each are in memory.
+
+
+class SortedRows:
+    """Takes tuples, and yields them in their order, as often as needed."""
+
+    def __init__(self, cleanup: ExitStack) -> None:
+        self._cleanup = cleanup
+        self._held: list[tuple[Any, ...]] = []
+        self._file: IO[bytes] | None = None
+        self._runs: list[list[int]] = []  # The offsets of the batches of each sorted run.
+        self._last: tuple[Any, ...] = ()  # of the last run
+
+    def add(self, row: tuple[Any, ...]) -> None:
+        held = self._held
+        held.append(row)
+        if len(held) >= MAX_HELD_ROWS:
+            self._write_held()
+
+    def _write_held(self) -> None:
+        if self._file is None:
+            self._file = self._cleanup.enter_context(TemporaryFile())  # noqa: SIM115
+        held = self._held
+        held.sort()
+        if not self._runs or held[0] < self._last:  # Files are mostly in order, and fewer runs merge faster.
+            self._runs.append([])
+        for begin in range(0, len(held), BATCH_ROWS):
+            self._runs[-1].append(self._file.tell())
+            pickle.dump(held[begin : begin + BATCH_ROWS], self._file)
+        self._last = held[-1]
+        held.clear()
+
+    def __iter__(self) -> Iterator[tuple[Any, ...]]:
+        if not self._runs:
+            self._held.sort()
+            return iter(self._held)
+        if self._held:
+            self._write_held()
+        return heapq.merge(*(chain.from_iterable(map(self._batch_at, run)) for run in self._runs))
+
+    def _batch_at(self, offset: int) -> list[tuple[Any, ...]]:
+        assert self._file is not None
+        self._file.seek(offset)
+        batch: list[tuple[Any, ...]] = pickle.load(self._file)
+        return batch
+
+
+class Tally:
+    """For each name: the times of its first and last line, and the addresses and marks of all."""
+
+    def __init__(self, cleanup: ExitStack) -> None:
+        self._held: dict[str, list[Any]] = {}
+        self._rows = SortedRows(cleanup)
+
+    def add(self, name: str, time: str, address: str | None, mark: str = "") -> None:
+        row = self._held.get(name)
+        if row is None:
+            if len(self._held) >= MAX_HELD_ROWS:
+                self._hand_over()
+            self._held[name] = [time, time, address or "", mark, None]
+            return
+        if time > row[1]:
+            row[1] = time
+        if time and (time < row[0] or not row[0]):
+            row[0] = time
+        if (address or "") != row[2] or mark != row[3]:  # Most rows have one of each, and need no set.
+            if row[4] is None:
+                row[4] = set()
+            row[4].add((address or "", mark))
+
+    def _hand_over(self) -> None:
+        for name, (first, last, address, mark, others) in self._held.items():
+            self._rows.add((name, first, last, address, mark))
+            for other in others or ():
+                self._rows.add((name, first, last, *other))
+        self._held.clear()
+
+    def __iter__(self) -> Iterator[tuple[str, str, str, list[str], set[str]]]:
+        """Yield the name, both times, the addresses and the marks. An unknown time is empty."""
+        self._hand_over()
+        rows = iter(self._rows)
+        row = next(rows, None)
+        while row is not None:
+            name, first, last, address, mark = row
+            addresses, marks = {address}, {mark}
+            while (row := next(rows, None)) is not None and row[0] == name:
+                first, last = first or row[1], max(last, row[2])
+                addresses.add(row[3])
+                marks.add(row[4])
+            addresses.discard("")
+            yield name, first, last, sorted(addresses), marks
