@@ -222,7 +222,6 @@ def test_the_service_goes_back_to_a_release_and_is_upgraded_with_its_keys(source
     steps = NEW_MACHINE + WITH_REPOSITORY + blocks["systemd"] + READY
     # A single node switches to the newest format at once, so the last release needs an empty data folder.
     steps += "systemctl stop minicloud\nsystemctl clean --what state minicloud\n"
-    steps += "sed -i /^audit_dir:/d /etc/minicloud/node.yaml\n"  # The last release does not know it.
     steps += f"COMMIT={RELEASES[LAST_RELEASE]}\n" + blocks["systemd-upgrade"] + READY + STORE_PASSWORD + SHOW_STATE
     steps += "COMMIT=newest\n" + blocks["systemd-upgrade"] + READY + SHOW_STATE
     output = run_with_systemd(steps, tmp_path, folders | {"repository": repository})

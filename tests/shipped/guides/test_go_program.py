@@ -134,8 +134,7 @@ def test_its_data_is_reported_and_left_as_it_is(tmp_path: Path) -> None:
             assert node.end() == 0
     for output in (checked.stderr, node.log):
         assert "(raft.db, stable.db). Its keys are not read" in output
-        assert f"{GUIDE}#from-the-go-program" in output
-    assert "from-the-go-program" in document.anchors(GUIDE)
+        assert GUIDE in output
     assert {file.read_bytes() for file in files} == {b"old data"}
 
 

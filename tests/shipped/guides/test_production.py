@@ -40,7 +40,6 @@ def start_last_release_and_upgrade(operator: ProductionOperator) -> None:
         pytest.skip(str(error))
     printed = operator.follow("init prod --node")
     operator.copy_as_told(printed)
-    operator.run("sed -i /^audit_dir:/d 10.0.0.?/node.yaml")  # The last release does not know it.
     operator.start(*FIRST_HOSTS, variables='PYTHONPATH="$PWD/last-release"')
     operator.run('export MINICLOUD_CLIENT="$PWD/prod/client"')
     operator.wait_for(FIRST_HOSTS)
