@@ -17,7 +17,6 @@ OTHER_GUIDES = {
     "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
     "docs/web-services.md": "Its examples are parts of web services, and send nothing alone. test_python_programs.py runs them.",
     "docs/benchmarks.md": "The benchmark starts its own clusters.",
-    "docs/testing.md": "The tests start their own clusters.",
 }
 """The guides whose examples are not run, each with the reason."""
 
