@@ -176,8 +176,12 @@ class TokenInfo(Sparse):
     earlier_secrets_expire_in_s: tuple[float, ...] = ()
     """The seconds that each secret from before a rotation has left at most."""
     last_used: datetime | None = None
-    """The last use that is known. Only ``tokens()`` fills in this field and the following ones."""
+    """The last use that is known. Only ``tokens()`` fills in this field and the next two."""
     known_since: datetime | None = None
     """Since when the token's uses are known. If it is None, ``last_used`` may lack any use."""
     uncounted: tuple[str, ...] = ()
     """Each reason why ``known_since`` is None, such as a member that is down."""
+    issuer: str | None = None
+    """The claim ``iss`` of the JWTs that prove the token. None for a token with a secret."""
+    subject: str | None = None
+    """The claim ``sub`` of those JWTs."""

@@ -51,6 +51,7 @@ def full_status(
 
 def site_status(site: Site, status: NodeStatus) -> RaftStatusDocument:
     """Add the fields that need only the HTTP server. A simulated node reports no others."""
+    issuers = site.access_control.jwts.issuers.values()
     return replace(
         status.document(),
         version=__version__,
@@ -58,6 +59,8 @@ def site_status(site: Site, status: NodeStatus) -> RaftStatusDocument:
         unix_time=round(site.node.wall_s(), 3),
         has_auth_token=bool(site.settings.auth_token),
         auth_reads=bool(site.settings.auth_reads),
+        jwt_issuers={each.name: each.audience for each in issuers},
+        jwt_problems={each.name: each.problem for each in issuers if each.problem},
         expiring_tokens=len(site.node.store.tokens.names_to_replace(site.access_control.deadlines.ends_in)),
         refused_watches=site.slots.watch_streams.refused_count,
         watch_refused_seconds_ago=site.slots.watch_streams.refused_seconds_ago,

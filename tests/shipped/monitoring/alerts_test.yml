@@ -294,6 +294,19 @@ tests:
           - {labels: 'ALERTS{alertname="MinicloudAuditLogFailing", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
       - {expr: 'ALERTS', eval_time: 7m, exp_samples: []}
 
+  - name: a node cannot get the keys of an issuer for seven minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x12'}
+      - {series: 'auth_issuers_failing{job="minicloud", instance="node1:9001"}', values: '0x1 1x6 0x3'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudIssuerFailing", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}
+
   - name: the job has no targets
     interval: 1m
     input_series:

@@ -121,7 +121,7 @@ def test_the_question_lists_the_tokens_that_come_back(
     assert cloudctl("restore", file, "--replace", "--revive-tokens").err.splitlines()[-3:] == [
         "These tokens work again: day, shop. Revoke those that should not.",
         "These tokens have expired since the backup: minute.",
-        "Warning: these tokens are not restored, because other tokens have their names: taken.",
+        "Warning: these tokens are not restored, because other tokens have their names or subjects: taken.",
     ]
 
 
