@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
+from itertools import chain, compress, count, islice
 from typing import Any, NamedTuple
 
 from attrs import frozen
@@ -12,7 +13,7 @@ from minicloud.audit.format import ACCESS, CHANGES
 from minicloud.audit.reading.archive import Archive
 from minicloud.audit.reading.evidence import Evidence
 from minicloud.audit.reading.lines import ALWAYS, FOREVER, HOUR_MS, Line, Period, later
-from minicloud.audit.reading.rows import SortedRows, Tally
+from minicloud.audit.reading.rows import BATCH_ROWS, SortedRows, Tally
 from minicloud.audit.reading.tokens import TokenChanges
 from minicloud.audit.reading.values import Reader, Values
 from minicloud.common.authors import ADMINISTRATOR
@@ -21,6 +22,7 @@ Row = dict[str, Any]
 
 _READ = "read"
 _REFUSED = "refused"
+_GIVES_VALUE = ("put", "restore")
 _MANY = "\0many"  # The mark of such a line. Other lines are marked with their delimiter or their route.
 
 
@@ -55,38 +57,55 @@ class _Inquiry:
         self._period = question.period
         self._cleanup = cleanup
         self._changes = SortedRows(cleanup)
-        self._count = 0
+        self._numbers = count()  # They keep the order of a revision's lines.
         self._reads = Tally(cleanup)
         self._refusals = Tally(cleanup)
         self._authors_of_many: set[str] = set()
 
-    def _is_asked(self, by: str | None, time: str | None) -> bool:
+    def _asked_changes(self, lines: list[Line]) -> list[bool]:
         """A change whose time is unknown may be of any period."""
-        since, until = self._period
-        return (self._by is None or by == self._by) and (not time or since <= time < until)
+        by, (since, until) = self._by, self._period
+        return [(by is None or line.by == by) and (not line.time or since <= line.time < until) for line in lines]
 
-    def _asked_accesses(self) -> Iterator[Line]:
+    def _asked_accesses(self) -> Iterator[list[Line]]:
         by, until = self._by, self._period.until
         earliest = later(self._period.since, -HOUR_MS)
-        for line, _ in self._archive.lines(ACCESS):
-            if (by is None or line.by == by) and (not line.time or earliest < line.time < until):
-                if line.many:
-                    self._authors_of_many.add(line.by or "")
-                yield line
+        for lines, _ in self._archive.batches(ACCESS):
+            asked = [
+                line
+                for line in lines
+                if (by is None or line.by == by) and (not line.time or earliest < line.time < until)
+            ]
+            self._authors_of_many.update([line.by or "" for line in asked if line.many])
+            yield asked
 
-    def _keep_change(self, line: Line, text: bytes, *, is_shown: bool = True) -> None:
-        """Two releases may word a change differently, so repeats are not found by their text."""
-        self._count += 1
-        identity = hash((line.time, line.action, line.key, line.prefix, line.token, line.member))
-        self._changes.add((line.revision, self._count, line.time or ALWAYS, identity, line.action, is_shown and text))
+    def _keep_changes(self, lines: Iterable[Line], texts: Iterable[bytes]) -> None:
+        """A line with an empty text is not shown.
+
+        Two releases may word a change differently, so repeats are not found by their text.
+        """
+        self._changes.extend(
+            [
+                (
+                    line.revision,
+                    number,
+                    line.time or ALWAYS,
+                    hash((line.time, line.action, line.key, line.prefix, line.token, line.member)),
+                    line.action in _GIVES_VALUE,
+                    text,
+                )
+                for line, text, number in zip(lines, texts, self._numbers, strict=False)
+            ]
+        )
 
     def _ordered_changes(self, evidence: Evidence) -> Iterable[tuple[Any, ...]]:
-        """A row ends with the revision, a number, the time, a hash, the action and the text."""
+        """A row ends with the revision, a number, the time, a hash, _GIVES_VALUE, and the text."""
         if not evidence.has_revisions_twice:
             return _Distinct(self._changes)
         by_time = SortedRows(self._cleanup)
-        for row in _Distinct(self._changes):
-            by_time.add((row[2], *row))
+        rows = iter(_Distinct(self._changes))
+        while batch := [(row[2], *row) for row in islice(rows, BATCH_ROWS)]:
+            by_time.extend(batch)
         return by_time
 
     def _finish(
@@ -112,8 +131,9 @@ class _Distinct:
         seen: set[int] = set()
         for row in self.rows:
             if row[0] != revision:
-                revision, seen = row[0], set()
-            if row[3] not in seen:
+                revision, seen = row[0], {row[3]}
+                yield row
+            elif row[3] not in seen:
                 seen.add(row[3])
                 yield row
 
@@ -124,14 +144,15 @@ class _AuthorInquiry(_Inquiry):
     def answer(self) -> Answer:
         authors = Tally(self._cleanup)
         has_details = self._by is not None
-        for line, text in self._archive.lines(CHANGES):
-            if self._is_asked(line.by, line.time):
-                authors.add(line.by or "", line.time or ALWAYS, None)
-                if has_details:
-                    self._keep_change(line, text)
-        for line in self._asked_accesses():
-            authors.add(line.by or "", line.time or ALWAYS, line.address, _REFUSED if line.action == _REFUSED else "")
+        for lines, texts in self._archive.batches(CHANGES):
+            is_asked = self._asked_changes(lines)
+            asked = list(compress(lines, is_asked))
+            _add_authors(authors, asked)
             if has_details:
+                self._keep_changes(asked, compress(texts, is_asked))
+        for asked in self._asked_accesses():
+            _add_authors(authors, asked)
+            for line in asked if has_details else ():
                 self._add_access(line)
         evidence = Evidence(self._archive, self._period)
         summary = (_row(*row[:4]) | {"refused": _REFUSED in row[4]} for row in authors)
@@ -201,15 +222,21 @@ class _KeyInquiry(_Inquiry):
     def _read_changes(self) -> None:
         """A value or a right from before the period still counts within it."""
         key = self._key
-        for line, text in self._archive.lines(CHANGES):
-            if line.token is not None:
-                self._tokens.add(line, len(self._archive.stretches) - 1)
-            elif line.key == key or line.action == "restore" or (line.action == "forget" and line.covers(key)):
-                self._keep_change(line, text, is_shown=self._is_asked(line.by, line.time))
+        for lines, texts in self._archive.batches(CHANGES):
+            for line in lines:
+                if line.token is not None:
+                    self._tokens.add(line, len(self._archive.stretches) - 1)
+            is_kept = [
+                line.key == key or line.action == "restore" or (line.action == "forget" and line.covers(key))
+                for line in lines
+            ]
+            kept = list(compress(lines, is_kept))
+            shown = zip(compress(texts, is_kept), self._asked_changes(kept), strict=True)
+            self._keep_changes(kept, [text if is_asked else b"" for text, is_asked in shown])
 
     def _read_accesses(self) -> None:
         key = self._key
-        for line in self._asked_accesses():
+        for line in chain.from_iterable(self._asked_accesses()):
             if not line.covers(key):
                 continue
             by = line.by or ""
@@ -228,7 +255,7 @@ class _KeyInquiry(_Inquiry):
             for grant in self._tokens.grants(self._archive, evidence, self._now):
                 if grant.token in self._readers:
                     self._readers[grant.token].limit_by(grant, evidence)
-        puts = ((row[-6], row[-4]) for row in changes if row[-2] in ("put", "restore"))
+        puts = ((row[-6], row[-4]) for row in changes if row[-2])
         values = Values(puts, evidence, self._period)
         for by, first, last, addresses, _ in self._reads:
             yield _row(by, first, last, addresses) | {"revision": values.newest_seen_by(self._readers[by])}
@@ -244,6 +271,11 @@ class _KeyInquiry(_Inquiry):
                 if grant.issuer:
                     row |= {"issuer": grant.issuer, "subject": grant.subject}
                 yield row | {"cluster": grant.cluster} if len(evidence.histories) > 1 else row
+
+
+def _add_authors(authors: Tally, lines: list[Line]) -> None:
+    for line in lines:
+        authors.add(line.by or "", line.time or ALWAYS, line.address, _REFUSED if line.action == _REFUSED else "")
 
 
 def _row(by: str, first: str, last: str, addresses: list[str]) -> Row:

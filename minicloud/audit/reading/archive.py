@@ -10,14 +10,16 @@ from array import array
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import msgspec
 from attrs import Factory, define
 
 from minicloud.audit.format import ACCESS, CHANGES, GAP, START, checksum
 from minicloud.audit.reading.files import batches_of_lines, find_files
-from minicloud.audit.reading.lines import ALWAYS, Line, milliseconds
+from minicloud.audit.reading.lines import ALWAYS, Line, all_milliseconds
 
 _decode = msgspec.json.Decoder(Line).decode
 
@@ -72,21 +74,38 @@ class Stretch:
         """Whether the stretch does not say which line came before it."""
         return not self.follows_damage and (self.start is None or self.start.previous is None)
 
-    def add_change(self, line: Line, revision: int) -> None:
+    def add(self, lines: list[Line]) -> None:
+        """Take a ``gap``, or other lines that are no ``start``."""
+        if not self.count:
+            self.first = lines[0]
+        self.last = lines[-1]
+        self.count += len(lines)
+        if self.stem == CHANGES:
+            self._add_changes(lines)
+        elif self.last.action == GAP:
+            self.gaps.append(self.last)
+
+    def _add_changes(self, lines: list[Line]) -> None:
         """Most revisions have no line, so only ``start`` and ``gap`` tell what a stretch covers."""
+        first = lines[0]
         if not self.spans:
-            self.spans.append(Span(self._lowest_revision(line, revision), 0, self.began))
+            self.spans.append(Span(self._lowest_revision(first, first.revision or 0), 0, self.began))
         span = self.spans[-1]
-        if isinstance(line.gap_from, int):
-            span.high = max(span.high, line.gap_from - 1)
-            self.spans.append(Span(revision + 1, revision, line.time or ALWAYS))
+        if first.action == GAP and isinstance(first.gap_from, int):
+            span.high = max(span.high, first.gap_from - 1)
+            self.spans.append(Span((first.revision or 0) + 1, first.revision or 0, first.time or ALWAYS))
             return
-        if revision < span.high:  # 0.22 writes no ``start`` before the lines that it repeats.
-            span = Span(revision, 0, line.time or ALWAYS)
-            self.spans.append(span)
-        span.high = revision
-        span.revisions.append(revision)
-        span.times.append(milliseconds(line.time))
+        last = (span.high, span.times[-1]) if span.times else (span.high, -1)
+        for line, time_ms in zip(lines, all_milliseconds([line.time for line in lines]), strict=True):
+            if (entry := (line.revision or 0, time_ms)) == last:
+                continue
+            if entry[0] <= last[0]:  # 0.22 writes no ``start`` before the lines that it repeats.
+                span = Span(entry[0], 0, line.time or ALWAYS)
+                self.spans.append(span)
+            last = entry
+            span.high = entry[0]
+            span.revisions.append(entry[0])
+            span.times.append(time_ms)
 
     def _lowest_revision(self, line: Line, revision: int) -> int:
         """A revision can have many lines, and the earlier ones may be in the part before."""
@@ -95,6 +114,46 @@ class Stretch:
             return lowest + 1
         before = self.start.revision if self.start is not None and self.start.previous else None
         return lowest if before is None or lowest < before else before + 1
+
+
+class Batch(NamedTuple):
+    """Lines that follow each other, and their texts. One line at a time would be too slow."""
+
+    lines: list[Line]
+    texts: list[bytes]
+
+
+def _parse(path: Path, stem: str) -> Iterator[Batch | None]:
+    """Yield None for a damaged line, and each ``start`` and ``gap`` in a batch of its own."""
+    for texts, must_be_whole in batches_of_lines(path):
+        lines: list[Any]
+        try:
+            lines = list(map(_decode, texts))
+        except (ValueError, RecursionError):
+            lines = list(map(_line_or_none, texts))
+        needs_revision = stem == CHANGES
+        borders = [
+            number
+            for number, line in enumerate(lines)
+            if line is None or line.action in (START, GAP) or (needs_revision and line.revision is None)
+        ]
+        for before, border in pairwise([-1, *borders, len(lines)]):
+            if before + 1 < border:
+                yield Batch(lines[before + 1 : border], texts[before + 1 : border])
+            if border == len(lines) or not texts[border].strip():
+                continue
+            line = lines[border]
+            if line is not None and not (needs_revision and line.revision is None):
+                yield Batch([line], [texts[border]])
+            elif must_be_whole:
+                yield None
+
+
+def _line_or_none(text: bytes) -> Line | None:
+    try:
+        return _decode(text)
+    except (ValueError, RecursionError):
+        return None
 
 
 class _Position(msgspec.Struct):
@@ -114,7 +173,7 @@ def _first_id(cluster_id: str) -> str:
 
 
 class Archive:
-    """First read :meth:`lines` of both stems, and then call :meth:`name_origins`."""
+    """First read :meth:`batches` of both stems, and then call :meth:`name_origins`."""
 
     def __init__(self, folders: Iterable[Path]) -> None:
         """Raises OSError."""
@@ -126,51 +185,31 @@ class Archive:
         self.nameless: set[str] = set()  # The folders whose files, of 0.22, name no node.
         self._node_of_folder: dict[Path, str] = {}
 
-    def lines(self, stem: str) -> Iterator[tuple[Line, bytes]]:
-        """Yield each line but ``start`` and ``gap``, with its text. It is in the last stretch."""
+    def batches(self, stem: str) -> Iterator[Batch]:
+        """Yield all lines but ``start`` and ``gap``. A batch is in the last of ``stretches``."""
         for path in self.files[stem]:
             count = len(self.stretches)
-            yield from self._lines_of(path, stem)
+            yield from self._batches_of(path, stem)
             if len(self.stretches) == count and self.damaged_lines.pop(path, 0):
                 self.unreadable.append(path)
 
-    def _lines_of(self, path: Path, stem: str) -> Iterator[tuple[Line, bytes]]:  # noqa: C901 - calls are slow
+    def _batches_of(self, path: Path, stem: str) -> Iterator[Batch]:
         stretch: Stretch | None = None
-        last_text = b""
-        is_open = False  # Whether ``stretch`` goes on.
-        has_changes = stem == CHANGES
-        for texts, must_be_whole in batches_of_lines(path):
-            for text in texts:
-                try:
-                    line = _decode(text)
-                    if has_changes and line.revision is None:
-                        raise ValueError("a change has a revision")
-                except (ValueError, RecursionError):
-                    if must_be_whole and text.strip():
-                        self.damaged_lines[path] += 1
-                        is_open = False
-                    continue
-                action = line.action
-                if stretch is None or not is_open or action == START:
-                    self._end(stretch, last_text, is_damaged=not is_open)
-                    stretch = self._begin(path, stem, line, text, stretch)
-                    is_open = True
-                last, stretch.last, last_text = stretch.last, line, text
-                if action == START:
-                    continue
-                if not stretch.count:
-                    stretch.first = line
-                stretch.count += 1
-                if has_changes:
-                    if line.revision != last.revision or line.time != last.time or stretch.count == 1 or action == GAP:
-                        stretch.add_change(line, line.revision or 0)
-                    if line.member is not None:
-                        self.member_lines.append((stretch, line))
-                elif action == GAP:
-                    stretch.gaps.append(line)
-                if action != GAP:
-                    yield line, text
-        self._end(stretch, last_text, is_damaged=not is_open)
+        for batch in _parse(path, stem):
+            if batch is None:
+                self.damaged_lines[path] += 1
+                if stretch is not None:
+                    stretch.precedes_damage = True
+                continue
+            first = batch.lines[0]
+            if stretch is None or stretch.precedes_damage or first.action == START:
+                stretch = self._begin(path, stem, first, batch.texts[0], stretch)
+            stretch.end = checksum(batch.texts[-1])
+            if first.action != START:
+                stretch.add(batch.lines)
+            if first.action not in (START, GAP):
+                self.member_lines += [(stretch, line) for line in batch.lines if line.member is not None]
+                yield batch
 
     def _begin(self, path: Path, stem: str, line: Line, text: bytes, before: Stretch | None) -> Stretch:
         stretch = Stretch(stem, path.parent, None, line, line, checksum(text))
@@ -184,12 +223,6 @@ class Archive:
             stretch.head, stretch.node, stretch.cluster_id = before.head, before.node, before.cluster_id
         self.stretches.append(stretch)
         return stretch
-
-    @staticmethod
-    def _end(stretch: Stretch | None, last_text: bytes, *, is_damaged: bool) -> None:
-        if stretch is not None:
-            stretch.end = checksum(last_text)
-            stretch.precedes_damage = is_damaged
 
     def name_origins(self) -> None:
         """Give lines without a ``start`` the node and the cluster of their folder's first one."""

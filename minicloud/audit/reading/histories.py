@@ -10,7 +10,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import groupby
+from itertools import groupby, repeat
+from operator import itemgetter, lshift, or_
 from typing import NamedTuple
 
 from minicloud.audit.format import CHANGES
@@ -59,8 +60,11 @@ class History:
         self.stretches = stretches
         self.began = min(stretch.first.time or stretch.began for stretch in stretches)
         self._spans = [span for stretch in stretches for span in stretch.spans]
-        everything = (_entry(*pair) for span in self._spans for pair in zip(span.revisions, span.times, strict=True))
-        self._entries = [entry for entry, _ in groupby(sorted(everything))]
+        everything: list[int] = []
+        for span in self._spans:
+            everything += map(or_, map(lshift, span.revisions, repeat(_TIME_BITS)), span.times)
+        everything.sort()
+        self._entries = list(map(itemgetter(0), groupby(everything)))
         self.last_revision = max((span.high for span in self._spans), default=0)
         self.rollbacks = self._find_rollbacks()
         self.holes = sorted(set(self._find_holes()))

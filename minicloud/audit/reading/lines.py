@@ -8,7 +8,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Annotated, NamedTuple
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, convert
 
 from minicloud.common.timestamps import time_text
 
@@ -21,14 +21,13 @@ HOUR_MS = 3600 * 1000  # A line of ``access.jsonl`` stands for the requests of t
 CUT = "…"  # Ends a name of which a line shows only the beginning.
 
 Revision = Annotated[int, Meta(ge=0, le=2**63 - 1)]
-Time = Annotated[str, Meta(pattern=r"^[0-9]{4}-..-..T.{8,18}Z$")]
 
 
 class Line(Struct, gc=False, rename={"gap_from": "from", "gap_to": "to"}):
     """The fields that an answer depends on. ``docs/audit.md`` explains them."""
 
     action: str
-    time: Time | None
+    time: str | None
     by: str | None = None
     revision: Revision | None = None
     key: str | None = None
@@ -51,8 +50,8 @@ class Line(Struct, gc=False, rename={"gap_from": "from", "gap_to": "to"}):
     node: str | None = None
     cluster: str | None = None
     previous: str | None = None
-    gap_from: Revision | Time | None = None
-    gap_to: Revision | Time | None = None
+    gap_from: Revision | str | None = None
+    gap_to: Revision | str | None = None
 
     def covers(self, key: str) -> bool:
         """Return whether the line's key or prefix might mean this key."""
@@ -78,8 +77,17 @@ def milliseconds(time: str | None) -> int:
     """Return a Unix time, or 0 if it is unknown."""
     try:
         return max(0, round(datetime.fromisoformat(time or "").timestamp() * 1000))
-    except ValueError:
+    except (ValueError, OverflowError, OSError):
         return 0
+
+
+def all_milliseconds(times: list[str | None]) -> list[int]:
+    """Like :func:`milliseconds` for each time, but three times as fast."""
+    try:
+        seconds = list(map(datetime.timestamp, convert(times, list[datetime])))
+    except (ValueError, OverflowError, OSError):
+        return list(map(milliseconds, times))
+    return [round(each * 1000) if each > 0 else 0 for each in seconds]
 
 
 def later(time: str, by_ms: int) -> str:

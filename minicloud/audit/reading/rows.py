@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import heapq
 import pickle
-from collections.abc import Iterator
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from itertools import chain
 from tempfile import TemporaryFile
 from typing import IO, Any
 
 MAX_HELD_ROWS = 50_000  # In memory, for each list. A row takes about 500 bytes.
-BATCH_ROWS = 500  # While sorted files are merged, that many rows of each are in memory.
+BATCH_ROWS = 1000  # While sorted files are merged, that many rows of each are in memory.
 
 
 class SortedRows:
@@ -24,10 +24,9 @@ class SortedRows:
         self._runs: list[list[int]] = []  # The offsets of the batches of each sorted run.
         self._last: tuple[Any, ...] = ()  # of the last run
 
-    def add(self, row: tuple[Any, ...]) -> None:
-        held = self._held
-        held.append(row)
-        if len(held) >= MAX_HELD_ROWS:
+    def extend(self, rows: Iterable[tuple[Any, ...]]) -> None:
+        self._held += rows
+        if len(self._held) >= MAX_HELD_ROWS:
             self._write_held()
 
     def _write_held(self) -> None:
@@ -49,7 +48,23 @@ class SortedRows:
             return iter(self._held)
         if self._held:
             self._write_held()
-        return heapq.merge(*(chain.from_iterable(map(self._batch_at, run)) for run in self._runs))
+        return chain.from_iterable(self._merged())
+
+    def _merged(self) -> Iterator[list[tuple[Any, ...]]]:
+        """Take what is certain to come next from each run, and sort that. A heap is slower."""
+        runs = [map(self._batch_at, run) for run in self._runs]
+        heads = {run: next(run) for run in runs}
+        while heads:
+            limit = min(head[-1] for head in heads.values())
+            merged = []
+            for run, head in list(heads.items()):
+                end = bisect_right(head, limit)
+                merged += head[:end]
+                heads[run] = head[end:] or next(run, [])
+                if not heads[run]:
+                    del heads[run]
+            merged.sort()
+            yield merged
 
     def _batch_at(self, offset: int) -> list[tuple[Any, ...]]:
         assert self._file is not None
@@ -82,10 +97,10 @@ class Tally:
             row[4].add((address or "", mark))
 
     def _hand_over(self) -> None:
-        for name, (first, last, address, mark, others) in self._held.items():
-            self._rows.add((name, first, last, address, mark))
-            for other in others or ():
-                self._rows.add((name, first, last, *other))
+        held = self._held.items()
+        rows = [(name, first, last, address, mark) for name, (first, last, address, mark, _) in held]
+        rows += [(name, row[0], row[1], *other) for name, row in held if row[4] for other in row[4]]
+        self._rows.extend(rows)
         self._held.clear()
 
     def __iter__(self) -> Iterator[tuple[str, str, str, list[str], set[str]]]:
@@ -95,10 +110,15 @@ class Tally:
         row = next(rows, None)
         while row is not None:
             name, first, last, address, mark = row
+            row = next(rows, None)
+            if row is None or row[0] != name:
+                yield name, first, last, [address] if address else [], {mark}
+                continue
             addresses, marks = {address}, {mark}
-            while (row := next(rows, None)) is not None and row[0] == name:
+            while row is not None and row[0] == name:
                 first, last = first or row[1], max(last, row[2])
                 addresses.add(row[3])
                 marks.add(row[4])
+                row = next(rows, None)
             addresses.discard("")
             yield name, first, last, sorted(addresses), marks

@@ -62,7 +62,7 @@ class TokenChanges:
         prefixes = line.prefixes
         may_read = prefixes is not None and (not prefixes or self._key.startswith(prefixes + line.read_prefixes))
         details = line.action, may_read, line.ttl_ms, line.issuer or "", line.subject or ""
-        self._rows.add((line.token, line.revision, line.time or ALWAYS, *details, stretch_number))
+        self._rows.extend([(line.token, line.revision, line.time or ALWAYS, *details, stretch_number)])
 
     def grants(self, archive: Archive, evidence: Evidence, now: str) -> Iterator[Grant]:
         """Yield them by the token's name, and then by time."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterable
-from itertools import accumulate
+from itertools import accumulate, islice
+from operator import le
 
 from msgspec import Struct
 
 from minicloud.audit.reading.evidence import Evidence
-from minicloud.audit.reading.lines import ALWAYS, FOREVER, HOUR_MS, Line, Period, later, milliseconds
+from minicloud.audit.reading.lines import ALWAYS, FOREVER, HOUR_MS, Line, Period, all_milliseconds, later, milliseconds
+from minicloud.audit.reading.rows import BATCH_ROWS
 from minicloud.audit.reading.tokens import Grant
 
 _NO_LIMIT = 2**63 - 1
@@ -51,17 +53,24 @@ class Reader(Struct, gc=False):
             self.open_limit = grant.ended_by
 
 
+def _floors(numbers: array[int]) -> array[int]:
+    if all(map(le, numbers, islice(numbers, 1, None))):
+        return numbers
+    return array("q", accumulate(reversed(numbers), min))[::-1]
+
+
 class Values:
     def __init__(self, values: Iterable[tuple[int, str]], evidence: Evidence, period: Period) -> None:
         """``values`` has the revision and the time of each put and restore, the oldest first."""
         self._evidence = evidence
         self._until = period.until
         self._revisions, self._times = array("q"), array("q")
-        for revision, time in values:
-            self._revisions.append(revision)
-            self._times.append(milliseconds(time))
+        rest = iter(values)
+        while batch := list(islice(rest, BATCH_ROWS)):
+            self._revisions.extend([revision for revision, _ in batch])
+            self._times.extend(all_milliseconds([time for _, time in batch]))
         # Either may go back, but the lowest of all that follow does not, and so allows a bisection.
-        self._floors = [array("q", accumulate(reversed(each), min))[::-1] for each in (self._revisions, self._times)]
+        self._floors = [_floors(self._revisions), _floors(self._times)]
 
     def newest_seen_by(self, reader: Reader) -> int | None:
         """Return None if the files know no value that the reader can have seen."""
