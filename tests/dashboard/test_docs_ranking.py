@@ -172,6 +172,7 @@ NEWCOMERS_QUERIES = {
     "high availability": "concepts.md#high-availability",
     "pagination": "http.md#pagination",
     "audit trail": "audit.md#audit",
+    "who has read a password": "audit.md#who-has-read-a-password-and-who-has-changed-it",
     "an employee left": "security.md#when-a-person-leaves",
     "second site": "backups.md#a-standby-in-a-second-site",
 }

@@ -183,6 +183,28 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     assert "Nothing to do: node1 is the only voter" in output
 
 
+SHIP_AUDIT_LOG = """\
+until grep -qs password-of-the-shop /var/log/minicloud-audit/access.jsonl; do sleep 0.1; done
+shipped() { setpriv --reuid nobody --regid adm --clear-groups cat /var/log/minicloud-audit/*.jsonl*; }
+shipped | grep password-of-the-shop | sed 's/^/Shipped: /'
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.systemd
+def test_a_shipper_that_is_not_root_reads_old_and_new_files_of_the_audit_log(source: Path, tmp_path: Path) -> None:
+    in_production = examples("docs/production.md")
+    blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/audit.md")]}
+    init = in_production[0].block.text
+    subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
+    shutil.copytree(source / "prod/node1", source / "node1")
+    folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
+    steps = NEW_MACHINE + blocks["systemd"] + READY + STORE_PASSWORD + blocks["systemd-audit"] + READY
+    steps += "rm /var/log/minicloud-audit/access.jsonl\n" + READ_PASSWORD + SHIP_AUDIT_LOG
+    shipped = re.findall(r"^Shipped: (.*)", run_with_systemd(steps, tmp_path, folders), re.MULTILINE)
+    assert [json.loads(line)["action"] for line in shipped] == ["read", "put"]
+
+
 WITH_REPOSITORY = """\
 mkdir /srv/packages
 ln -s /mnt/packages/* /srv/packages

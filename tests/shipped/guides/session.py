@@ -42,6 +42,7 @@ ELSEWHERE = {
     "beside-demo": "tests/shipped/containers/application.py",
     "monitoring": "tests/shipped/containers/monitoring.py",
     "systemd": "tests/shipped/test_packaging.py",
+    "systemd-audit": "tests/shipped/test_packaging.py",
     "systemd-check": "tests/shipped/test_packaging.py",
     "systemd-upgrade": "tests/shipped/test_packaging.py",
     "systemd-wipe": "tests/shipped/test_packaging.py",

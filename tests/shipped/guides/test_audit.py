@@ -1,39 +1,103 @@
-"""Follows ``docs/audit.md`` on a cluster from ``init``, with the real ``jq``."""
+"""Follows ``docs/audit.md``: both forms of the nightly copy, and the questions on a cluster from ``init``."""
 
-import json
+import os
+import shlex
 import shutil
 import subprocess
+import sys
 
 import pytest
 
 from minicloud.client import Client, ClientError
+from tests.shipped.guides.output import matches
 from tests.support import document
 from tests.support.cluster import NAMES, TIMEOUT_S, wait_for
+from tests.support.processes import POWERSHELL
 from tests.surroundings.places import cluster_from_init
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(not all(map(shutil.which, ("bash", "jq", "rsync"))), reason="needs bash, jq and rsync"),
-]
-
 KEY = "shop/password"
+HOSTS = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+
+SCP = """\
+$ErrorActionPreference = "Stop"
+function scp {
+  Copy-Item ($args[1] -replace '^root@(.*):/var/lib/private/minicloud', '$1/data') $args[2]
+  $global:LASTEXITCODE = 0
+}
+"""
+"""A machine is a folder that is named after its address."""
 
 
-def blocks(guide):
-    return [example.block.text for example in document.examples(guide) if example.block.mark == "audit"]
+def examples(guide):
+    return [example for example in document.examples(guide) if example.block.mark == "audit"]
 
 
-def bash(folder, command):
-    return subprocess.run(["bash", "-ec", command], cwd=folder, capture_output=True, text=True, check=True).stdout
+def copy_with_rsync(folder, night=0):
+    if not all(map(shutil.which, ("bash", "rsync"))):
+        pytest.skip("needs bash and rsync")
+    local = examples("docs/audit.md")[0].block.text.replace("root@$host:/var/lib/private/minicloud", "$host/data")
+    assert "root@" not in local
+    later = f"date() {{ echo $(($(command date $@) + {night} * 86400)); }}\n"
+    subprocess.run(["bash", "-ec", later + local], cwd=folder, check=True)
 
 
+def copy_with_powershell(folder, night=0):
+    if POWERSHELL is None:
+        pytest.skip("PowerShell is not installed")
+    script = folder / "copy.ps1"
+    script.write_text(SCP + examples("docs/audit.md")[0].powershell.text, encoding="utf-8-sig")
+    subprocess.run([POWERSHELL, "-NoProfile", "-ExecutionPolicy", "Bypass", "-File", script], cwd=folder, check=True)
+
+
+def test_the_checklist_for_production_has_the_same_copy():
+    assert examples("docs/audit.md")[0].block.text in document.read("docs/production.md")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("copy", [copy_with_rsync, pytest.param(copy_with_powershell, marks=pytest.mark.powershell)])
+def test_the_nightly_copy_never_erases_a_line(tmp_path, copy):
+    nights = {
+        "the first": "one\n",
+        "more lines": "one\ntwo\n",
+        "no change": "one\ntwo\n",
+        "an image was put back": "one\nsix\n",
+        "the node was replaced": "",
+        "its first line": "ten\n",
+    }
+    earlier = None
+    for night, text in enumerate(nights.values()):
+        for host in HOSTS if text != earlier else ():
+            file = tmp_path / host / "data/audit/access.jsonl"
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+            os.utime(file, (1e9 + night, 1e9 + night))
+        earlier = text
+        copy(tmp_path, night)
+    for host in HOSTS:
+        files = list((tmp_path / "archive" / host).iterdir())
+        assert sorted(file.read_text() for file in files) == sorted(set(nights.values()))
+        assert all(file.name.startswith("access.jsonl") for file in files)
+
+
+def cloudctl(folder, command):
+    """Run it without a token and a server."""
+    words = [sys.executable, "-m", "minicloud.cli", *shlex.split(command)[1:], "-o", "table"]
+    return subprocess.run(words, cwd=folder, capture_output=True, encoding="utf-8", check=True).stdout
+
+
+def table(output, title, *columns):
+    lines = output.split(f"{title}:\n")[1].split("\n\n")[0].splitlines()[1:]
+    return [tuple(line.split()[column] for column in columns) for line in lines]
+
+
+@pytest.mark.thorough
 def test_each_question_gets_its_answer(tmp_path):
-    ship, questions = blocks("docs/audit.md")
-    (leaving,) = blocks("docs/security.md")
+    _, of_key, of_people = examples("docs/audit.md")
+    (leaving,) = examples("docs/security.md")
 
     def has_line(name, stem, text):
-        path = tmp_path / f"prod/{name}/data/audit/{stem}.jsonl"
-        return path.exists() and text in path.read_text(encoding="utf-8")
+        files = (tmp_path / f"prod/{name}/data/audit").glob(f"{stem}*.jsonl")
+        return any(text in file.read_text(encoding="utf-8") for file in files)
 
     with cluster_from_init(tmp_path) as (cluster, folder):
 
@@ -43,38 +107,35 @@ def test_each_question_gets_its_answer(tmp_path):
         with client("node1", folder.token) as admin:
             ann = admin.create_token("ann", admin=True).secret
             admin.create_token("backup", backup=True)
-            admin.put("other", "1")
-        with client("node2", ann) as kv:
-            bob = kv.create_token("bob", prefixes="shop/").secret
-            kv.rotate_token("backup", grace=0)
-            kv.put(KEY, "first")
-            kv.get("other")
-            assert [each.key for each in kv.list("shop/")] == [KEY]
-        with client("node3", bob) as kv:
-            kv.get(KEY)
-            with pytest.raises(ClientError):
-                kv.get("other")
-            kv.put(KEY, "second", note="the last change")
-        written = [
-            ("node1", "changes", "the last change"),
-            ("node2", "access", "shop/"),
-            ("node3", "access", "refused"),
-        ]
-        wait_for(lambda: all(has_line(*each) for each in written), "the lines are written")
+        with client("node2", ann) as anns:
+            bob = anns.create_token("bob", prefixes="shop/").secret
+            anns.rotate_token("backup", grace=0)
+            first = anns.put(KEY, "first").revision
+            with client("node3", bob) as bobs:
+                bobs.get(KEY)
+                with pytest.raises(ClientError):
+                    bobs.get("other")
+            anns.revoke_token("bob")
+            anns.put(KEY, "second", note="Bob has left")
+        for name in NAMES:
+            wait_for(lambda name=name: has_line(name, "changes", "Bob has left"), "the lines are written")
         for node in cluster.up:
             node.end()
         cluster.check_logs()
 
-    for name in NAMES:
-        bash(tmp_path, ship.replace("node1", name))
-    commands = [line for line in (questions + leaving).splitlines() if line.lstrip().startswith("jq")]
-    changed, read, by_ann, tokens, refused, gaps, known = (
-        [json.loads(line) for line in bash(tmp_path, command).splitlines()] for command in commands
-    )
-    assert [(line["by"], line["action"]) for line in changed] == [("ann", "put"), ("bob", "put")]
-    assert [line["by"] for line in read] == ["ann", "bob"]
-    assert [line["action"] for line in by_ann] == ["token_create", "token_rotate", "put"]
-    assert [line["token"] for line in tokens] == ["ann", "backup", "bob", "backup"]
-    assert [(line["by"], line["key"]) for line in refused] == [("bob", "other")]
-    assert gaps == []
-    assert known == ["bob", "backup"]
+    for host, name in zip(HOSTS, NAMES, strict=True):
+        shutil.copytree(tmp_path / f"prod/{name}/data/audit", tmp_path / host / "data/audit")
+    copy_with_rsync(tmp_path)
+
+    answer = cloudctl(tmp_path, of_key.block.text)
+    assert matches(of_key.output.text, answer), answer
+    assert table(answer, "Reads", 0, 4) == [("bob", str(first))]
+    can_read = {token: until == "now" for token, until in table(answer, "Tokens that could read it", 0, 2)}
+    assert can_read == {"(admin)": True, "ann": True, "backup": True, "bob": False}
+    assert table(answer, "The answer rests on these files", 0) == [(name,) for name in NAMES]
+
+    by_ann, everybody = (cloudctl(tmp_path, command) for command in of_people.block.text.splitlines())
+    assert dict(table(everybody, "Authors", 0, 4)).items() >= {"ann": "no", "bob": "yes"}.items()
+    for answer in (by_ann, cloudctl(tmp_path, leaving.block.text)):
+        tokens = [("token_create", "bob"), ("token_rotate", "backup")]
+        assert table(answer, "Changes", 3, 4) == [*tokens, ("put", KEY), ("token_revoke", "bob"), ("put", KEY)]

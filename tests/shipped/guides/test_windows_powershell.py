@@ -30,6 +30,7 @@ TRAPS = {
 
 ON_LINUX_SERVERS = {
     "systemd",
+    "systemd-audit",
     "systemd-check",
     "systemd-recover",
     "systemd-upgrade",
