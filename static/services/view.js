@@ -12,7 +12,7 @@ import { count } from "../text.js";
 import { showCards } from "./cards.js";
 import { keepRedrawing, nextRedraw, now } from "./clock.js";
 import { listRecords, mayReadService, readablePrefixes } from "./listing.js";
-import { agedBy, servicesIn } from "./overview.js";
+import { agedBy, isUpToDate, servicesIn } from "./overview.js";
 import { SERVICES_PREFIX } from "./records.js";
 
 /** @import { Listing } from "./listing.js" */
@@ -201,7 +201,7 @@ function showRefusal(error) {
 
 /** @param {Service[]} all */
 function summaryOf(all) {
-  const done = all.filter(({ result }) => result === "done");
+  const done = all.filter(isUpToDate);
   return `${count(done.length)} of ${count(all.length)} up to date`;
 }
 

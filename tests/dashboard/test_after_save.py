@@ -14,7 +14,7 @@ import pytest
 import pytest_twisted
 
 from minicloud import Client
-from minicloud.client.settings.records import InstanceState
+from minicloud.client.settings.records import RECORD_TTL_S, InstanceState
 from tests.dashboard.support.accessibility import AccessibilityTree
 from tests.dashboard.support.browser import SHIFT, Browser, Page
 from tests.dashboard.support.fake_nodes import FakeNodes
@@ -29,13 +29,15 @@ from tests.dashboard.support.services_page import (
     READ_FAILS,
     READ_HANGS,
     ServicesPage,
+    keep,
+    memory,
     publish,
     record,
     record_key,
     replace_reads,
     skip_time,
 )
-from tests.support.cluster import Node
+from tests.support.cluster import Node, wait_for
 from tests.support.processes import CLOUDCTL, START_LIMIT_S
 from tests.support.processes import begin as begin_process
 from tests.support.threaded_server import Reply, ThreadedServer
@@ -133,7 +135,7 @@ async def read_services_now(page: Page) -> None:
 
 
 def applied(revision: int, instances: int = 1, service: str = "shop") -> list[str]:
-    return ["ok", f"{service}: {instances} of {instances} instances report that they have applied revision {revision}."]
+    return ["ok", f"{service}: {instances} of {instances} instances that report have applied revision {revision}."]
 
 
 async def confirm(page: Page, node: Node, revision: int, instances: str = "a", service: str = "shop") -> None:
@@ -385,7 +387,7 @@ async def test_a_refusal_outlasts_its_service(node: Node, browser: Browser) -> N
         await keys.edit("many")
         await until_remarks(page, refusal)
     await read_services_now(page)
-    await until_remarks(page, refusal, ["bad", "shop: 1 of 1 instances stopped reporting."])
+    await until_remarks(page, refusal, ["none", "shop: 1 of 1 instances stopped in good order."])
     await page.click("key-undo")
     await keys.answer("yes")
     await page.until_text("value-text", "8")
@@ -408,9 +410,47 @@ async def test_the_readers_are_those_of_the_moment_of_the_save(node: Node, brows
     for instance in "ab":
         send(node, "DELETE", f"/kv/{record_key('<b>shop', instance)}")
     await confirm(page, node, revision, "cde", "<b>shop")
-    await until_remarks(page, ["warn", "<b>shop: 2 of 3 instances stopped reporting. Started since: 2."])
+    stops = ["none", "<b>shop: 2 of 3 instances stopped in good order."]
+    await until_remarks(page, stops, applied(revision, 3, "<b>shop"))
+
+    await skip_time(page, RECORD_TTL_S)
+    send(node, "DELETE", f"/kv/{record_key('<b>shop', 'c')}")  # By now, it may have expired.
+    await confirm(page, node, revision, "de", "<b>shop")
+    await until_remarks(page, ["warn", "<b>shop: 1 of 1 instances stopped reporting. Started since: 2."], stops)
     assert await level_of(page, "key-services") == "warn"
     assert await keys.is_visible("key-undo")
+
+
+@pytest.mark.always
+@pytest_twisted.ensureDeferred
+async def test_an_exception_with_the_saved_value_is_red_although_another_instance_serves(
+    node: Node, browser: Browser
+) -> None:
+    keys = await open_pool(browser, node)
+    with Client(f"http://127.0.0.1:{node.http_port}", token=TOKEN) as kv, kv.settings(Shop, "shop/", service="shop"):
+        with pytest.raises(ZeroDivisionError), kv.settings(Shop, "shop/", service="shop") as live:
+            wait_for(lambda: kv.count("rollout/") == 2, "both records")
+            await keys.edit("0")
+            live.sync()
+            divmod(1, live.current.pool)
+        text = "shop has crashed with the saved settings: the program ended with ZeroDivisionError"
+        await until_remarks(keys.page, ["bad", text])
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_lost_instance_keeps_a_save_amber_until_it_is_forgotten(node: Node, browser: Browser) -> None:
+    keys = await open_pool(browser, node)
+    publish(node, "shop", "a", OLD)
+    key, value = memory("shop", "b", revision=1)
+    keep(node, key, value)
+    revision = revision_in(await keys.edit("9"))
+    await confirm(keys.page, node, revision)
+    await keys.page.until_text("key-remarks", "shop: 1 of 2 instances that report have applied")
+    assert "shop: b is lost. Revision 1 may still run there." in await keys.page.text("key-remarks")
+    assert await level_of(keys.page, "key-services") == "warn"
+    send(node, "DELETE", f"/kv/{key}")
+    await confirm(keys.page, node, revision)
+    await until_remarks(keys.page, applied(revision))
 
 
 @pytest_twisted.ensureDeferred
@@ -588,7 +628,7 @@ async def test_neither_view_is_green_while_on_change_hangs(node: Node, browser: 
         await services.until_heads(["shop", "Not up to date", "0 of 1 current"])
         await page.until_text("services-list", f"on_change has not applied revision {revision}")
         may_return.set()
-        await services.until_heads(["shop", "Up to date", "1 of 1 current"])
+        await services.until_heads(["shop", "Up to date", "1 of 1 instances that report are current"])
         await until_remarks(page, applied(revision))
 
 
@@ -655,9 +695,10 @@ async def test_an_instance_that_was_silent_before_keeps_a_save_amber(node: Node,
     publish(node, "shop", "b", OLD, ttl_s=44)
     revision = revision_in(await keys.edit("9"))
     await keys.page.until_text("key-remarks", "Waiting for shop (0 of 2)")
+    await skip_time(keys.page, 44)
     send(node, "DELETE", f"/kv/{record_key('shop', 'b')}")  # The record expires.
     await confirm(keys.page, node, revision)
-    await keys.page.until_text("key-remarks", "shop: 1 of 2 instances report")
+    await keys.page.until_text("key-remarks", "shop: 1 of 2 instances that report")
     assert "shop: b was already silent before your change." in await keys.page.text("key-remarks")
     assert await level_of(keys.page, "key-services") == "warn"
 

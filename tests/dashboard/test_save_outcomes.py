@@ -14,7 +14,7 @@ from attrs import field, frozen
 from minicloud.client.settings.records import InstanceState
 from tests.dashboard.support.browser import Browser
 from tests.dashboard.support.fake_nodes import FakeNodes
-from tests.dashboard.support.services_page import FAILED, record, record_key
+from tests.dashboard.support.services_page import FAILED, crash, memory, record, record_key
 
 SAVED_AT = 50
 """``record`` has checked at this revision."""
@@ -49,6 +49,7 @@ IGNORES = "No field of shop takes this key"
 WARNS = "warn: shop warns: 'shop/pool' is odd"
 WAITS = "none: Waiting for shop (0 of 1)…"
 DEAD = "bad: shop: 1 of 1 instances stopped reporting."
+ONE_IS_GONE = "warn: shop: 1 of 2 instances stopped reporting."
 REPLACED = "warn: shop: 1 of 1 instances stopped reporting. Started since: 1."
 NO_EFFECT = "none: shop has read it, but reports no effect"
 MAYBE = "It may have had this value, another prefix may override it, or on_change may still be running."
@@ -72,9 +73,17 @@ def mark(instance: str) -> dict[str, Any]:
     return item("shop", instance, **OLD) | {"key": f"rollout/shop/lock/stopping/{instance}"}
 
 
+def lasting(key: str, value: bytes) -> dict[str, Any]:
+    return {"key": key, "value": value.decode(), "expires_in": "80000s", "revision": next(WRITES)}
+
+
+def stopped(some: int, of: int) -> str:
+    return f"none: shop: {some} of {of} instances stopped in good order."
+
+
 def applied(instances: int, service: str = "shop", level: str = "ok", of: int | None = None) -> str:
     share = f"{instances} of {of or instances}"
-    return f"{level}: {service}: {share} instances report that they have applied revision {SAVED_AT}."
+    return f"{level}: {service}: {share} instances that report have applied revision {SAVED_AT}."
 
 
 ONE = shop(a=OLD)
@@ -82,6 +91,11 @@ TWO = shop(a=OLD, b=OLD)
 THREE = shop(a=OLD, b=OLD, c=OLD)
 WITH_BLOG = [item("blog", "a", **OLD), *ONE]
 BLOG = item("blog", "a", **CURRENT)
+LOST_B = lasting(*memory("shop", "b"))
+IS_LOST = "warn: shop: b is lost. Revision 12 may still run there."
+OLD_CRASH_OF_B = lasting(*crash("shop", "b"))
+CRASH_OF_B = lasting(*crash("shop", "b", SAVED_AT, reason="status 1"))
+HAS_CRASHED = "bad: shop has crashed with the saved settings: status 1"
 EUROPE = ("eu/", "eu/prod/shop/", "eu/production/")
 
 
@@ -118,7 +132,9 @@ OUTCOMES = {
     "another service has yet to report": Outcome(
         WITH_BLOG, {10: [BLOG, *ONE]}, [applied(1, "blog", level="none"), WAITS]
     ),
-    "another service has died": Outcome(WITH_BLOG, {10: [BLOG]}, [DEAD, applied(1, "blog", level="none")]),
+    "another service has died": Outcome(
+        WITH_BLOG, {60: [item("blog", "a", **CURRENT)]}, [DEAD, applied(1, "blog", level="none")]
+    ),
     "expires": Outcome(
         ONE, {10: shop(a=CURRENT)}, ["warn: shop ignores this key, because it expires."], save={"expires": True}
     ),
@@ -199,8 +215,60 @@ OUTCOMES = {
     ),
     # Stops
     "two of three crash": Outcome(
-        THREE, {10: shop(a=CURRENT, b=STOPPED)}, ["warn: shop: 2 of 3 instances stopped reporting."], []
+        THREE, {10: shop(a=CURRENT, b=CRASHED)}, ["warn: shop: 2 of 3 instances stopped reporting."], []
     ),
+    "one record says stopped, and one is deleted": Outcome(
+        THREE, {10: shop(a=CURRENT, b=STOPPED)}, [stopped(2, 3), applied(1)], []
+    ),
+    "the only instance stops": Outcome(ONE, {10: shop(a=CURRENT), 15: []}, [stopped(1, 1)]),
+    "the only instance of one service stops": Outcome(
+        WITH_BLOG, {10: [BLOG]}, [stopped(1, 1), applied(1, "blog", level="none")]
+    ),
+    "a stop is remembered": Outcome(
+        TWO, {10: shop(a=CURRENT, b=STOPPED), 999: shop(a=CURRENT)}, [stopped(1, 2), applied(1)]
+    ),
+    "gone when it can have expired": Outcome(TWO, {55: shop(a=CURRENT)}, [ONE_IS_GONE]),
+    "deleted, and written again": Outcome(TWO, {1: [], 10: shop(a=CURRENT, b=CURRENT)}, [applied(2)]),
+    "told to stop after the save, with older settings": Outcome(
+        TWO,
+        {10: [*shop(a=CURRENT), mark("b")]},
+        [stopped(1, 2), "none: Waiting for shop (1 of 2)… Instances: 1 stopping."],
+    ),
+    # Crashes
+    "one of two crashes": Outcome(TWO, {10: [*shop(a=CURRENT), CRASH_OF_B]}, [HAS_CRASHED]),
+    "a crash stays red when its key is gone": Outcome(
+        TWO, {10: [*shop(a=CURRENT), CRASH_OF_B], 20: shop(a=CURRENT, c=CURRENT)}, [HAS_CRASHED]
+    ),
+    "a later instance crashes": Outcome(ONE, {10: [*shop(a=CURRENT), CRASH_OF_B]}, [HAS_CRASHED]),
+    "a crash after a delete names an earlier revision": Outcome(
+        [], {10: [lasting(*crash("shop", "b", read_revision=SAVED_AT, reason="status 1"))]}, [HAS_CRASHED]
+    ),
+    "a crash loop": Outcome(
+        shop(b=OLD),
+        {10: [CRASH_OF_B], 20: [lasting(*crash("shop", "c", SAVED_AT, reason="status 2"))]},
+        ["bad: shop has crashed 2 times with the saved settings: status 2"],
+    ),
+    "a crash with older settings is no orderly stop, although it is not shown": Outcome(
+        TWO, {10: [*shop(a=CURRENT), OLD_CRASH_OF_B]}, [ONE_IS_GONE]
+    ),
+    "a crash from before the save spoils no stop": Outcome(
+        [*shop(a=OLD, c=OLD), OLD_CRASH_OF_B],
+        {10: [*shop(a=CURRENT), lasting(*crash("shop", "b", has_successor=True))]},
+        [stopped(1, 2), applied(1, "shop is current again")],
+    ),
+    "repaired long after a crash": Outcome(
+        [OLD_CRASH_OF_B], {10: [*shop(a=CURRENT), OLD_CRASH_OF_B]}, ["none: shop is current again."]
+    ),
+    # Lost instances
+    "lost before": Outcome([*ONE, LOST_B], {10: [*shop(a=CURRENT), LOST_B]}, [IS_LOST, applied(1, level="none", of=2)]),
+    "only a lost instance": Outcome([LOST_B], {10: [LOST_B]}, [IS_LOST]),
+    "silent before, and now lost": Outcome(
+        shop(a=OLD, b=OLD | SILENT), {60: [*shop(a=CURRENT), LOST_B]}, [IS_LOST, applied(1, level="none", of=2)]
+    ),
+    "lost since": Outcome(TWO, {60: [*shop(a=CURRENT), LOST_B]}, [ONE_IS_GONE, IS_LOST]),
+    "lost before, and back": Outcome([*ONE, LOST_B], {10: [*shop(a=CURRENT, b=CURRENT), LOST_B]}, [applied(2)]),
+    "lost before, and forgotten": Outcome([*ONE, LOST_B], {10: shop(a=CURRENT)}, [applied(1)]),
+    # Other ends
     "killed": Outcome(ONE, {10: shop(a=CURRENT), 21: shop(a=CURRENT | SILENT)}, [DEAD]),
     "cut off for a while": Outcome(ONE, {31: shop(a=SILENT), 40: shop(a=CURRENT)}, [applied(1)]),
     "ended before the save": Outcome(
@@ -213,7 +281,8 @@ OUTCOMES = {
     ),
     "a stop much later": Outcome(ONE, {10: shop(a=CURRENT), 999: []}, [DEAD]),
     # Later instances
-    "a deploy, or a crash loop": Outcome(ONE, {1: [], 99: shop(b=CURRENT)}, [REPLACED]),
+    "a deploy": Outcome(ONE, {1: [], 99: shop(b=CURRENT)}, [f"{stopped(1, 1)} Started since: 1."]),
+    "killed, and started again": Outcome(ONE, {30: shop(a=SILENT), 99: shop(b=CURRENT)}, [REPLACED]),
     "a further instance": Outcome(ONE, {10: shop(a=CURRENT, b=CURRENT)}, [applied(2)]),
     "a further instance is killed": Outcome(
         ONE,
@@ -252,7 +321,7 @@ OUTCOMES = {
     "healthy again": Outcome(ONE, {10: shop(a=CURRENT | UNHEALTHY), 30: shop(a=CURRENT)}, [applied(1)]),
     "no health check": Outcome(
         ONE,
-        {10: shop(a=CURRENT | {"newest_id": "50:1", "lacks_health_check": True})},
+        {10: [*shop(a=CURRENT | {"newest_id": "50:1", "lacks_health_check": True}), lasting(*memory("shop", "a"))]},
         ["ok: shop: 1 of 1 instances have started with revision 50. Without --health, no more is known."],
     ),
     # What was so before the save
@@ -285,7 +354,7 @@ OUTCOMES = {
     "no longer stopping": Outcome([*ONE, mark("b")], {10: shop(a=CURRENT, b=STOPPED)}, [applied(1)]),
     "all were silent before": Outcome(
         shop(a=OLD | SILENT, b=OLD | SILENT),
-        {10: shop(a=OLD | SILENT)},
+        {45: shop(a=OLD | SILENT)},
         [f"warn: shop: a and b were {WAS_SILENT}"],
     ),
     "silent before, and back": Outcome(shop(a=OLD, b=OLD | SILENT), {10: shop(a=CURRENT, b=CURRENT)}, [applied(2)]),
@@ -325,7 +394,7 @@ OUTCOMES = {
         save={"keys": ["old/mode", "shop/pool"], "folder": ""},
     ),
     # A failure, and then a stop
-    "refused, and stopped": Outcome(ONE, {1: shop(a=BLAMES_POOL), 5: []}, [REFUSES, DEAD]),
+    "refused, and stopped": Outcome(ONE, {1: shop(a=BLAMES_POOL), 5: []}, [REFUSES, stopped(1, 1)]),
     "refused, and killed": Outcome(
         ONE, {1: shop(a=BLAMES_POOL), 31: shop(a=BLAMES_POOL | SILENT)}, [REFUSES, DEAD], []
     ),
@@ -396,6 +465,22 @@ def is_evidence(listed: dict[str, Any] | None, now_s: int, wait_s: int) -> bool:
     return fields["state"] == "current" and not has_flaw and has_applied and is_in_time
 
 
+def has_stopped(first: dict[str, Any], reads: list[tuple[int, Records]]) -> bool:
+    """Whether an instance's last record says so, or was deleted, and no record has told of a crash."""
+    service = first["key"].partition("/lock/")[0]
+    last, seen_s, gone_s = first, 0, None
+    for now_s, records in reads:
+        if any(each["key"].startswith(service) and json.loads(each["value"])["has_ended"] for each in records):
+            return False
+        readers = [each for each in records if "shop/" in json.loads(each["value"])["prefixes"]]
+        if found := next((each for each in readers if each["key"] == first["key"]), None):
+            last, seen_s, gone_s = found, now_s, None
+        elif gone_s is None:
+            gone_s = now_s
+    is_deleted = gone_s is not None and gone_s < seen_s + int(last["expires_in"].rstrip("s")) - 5
+    return is_deleted or json.loads(last["value"])["state"] == "stopped"
+
+
 @pytest.mark.parametrize("seed", range(3))
 @pytest_twisted.ensureDeferred
 async def test_random_records_are_never_green_without_all_the_evidence(
@@ -421,7 +506,11 @@ async def test_random_records_are_never_green_without_all_the_evidence(
                 greens += 1
                 by_key = {listed["key"]: listed for listed in records}
                 assert before, (reads, remarks)
-                evidence = [is_evidence(by_key.get(listed["key"]), now_s, wait_s) for listed in before]
-                assert all(evidence), (before, now_s, wait_s, records)
-                assert all(remark.startswith("ok") for remark in remarks), remarks
+                remaining = [
+                    each for each in before if not has_stopped(each, [read for read in reads if read[0] <= now_s])
+                ]
+                evidence = [is_evidence(by_key.get(listed["key"]), now_s, wait_s) for listed in remaining]
+                assert evidence, (before, reads)
+                assert all(evidence), (before, now_s, wait_s, reads)
+                assert all(remark.startswith("ok") or "in good order" in remark for remark in remarks), remarks
     assert greens > 100, "the histories reach green"

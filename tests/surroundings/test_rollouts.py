@@ -94,7 +94,7 @@ def undo_the_typo(admin: Client, shop: Shop) -> None:
     restarts = shop.counts("Restarting")
     admin.undo("shop/pool")
     shop.wait_until_all_log("It goes on.")
-    wait_for(lambda: admin.count("rollout/") == 3, "three records, and no lock and no report")
+    wait_for(lambda: admin.count("rollout/") == 6, "three records with their memories, and no lock and no report")
     assert shop.counts("Restarting") == restarts
 
 

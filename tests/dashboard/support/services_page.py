@@ -8,7 +8,16 @@ from typing import Any
 import msgspec
 from attrs import frozen
 
-from minicloud.client.settings.records import RECORD_TTL_S, InstanceRecord, InstanceState, records_prefix
+from minicloud.client.settings.crashes import Crash
+from minicloud.client.settings.records import (
+    RECORD_TTL_S,
+    InstanceMemory,
+    InstanceRecord,
+    InstanceState,
+    crash_key,
+    memories_prefix,
+    records_prefix,
+)
 from minicloud.common.services import lock_of
 from tests.dashboard.support.browser import Browser, Page
 from tests.dashboard.support.fake_nodes import FakeNodes
@@ -56,6 +65,24 @@ def publish_on_fakes(nodes: FakeNodes, service: str, instance: str, value: bytes
     nodes.put(record_key(service, instance), value, ttl_ms=int(RECORD_TTL_S * 1000))
 
 
+def memory(service: str, instance: str, **fields: Any) -> tuple[str, bytes]:
+    """Return the key and the value by which an instance without a record is lost."""
+    value = InstanceMemory(**{"prefixes": ("shop/",), "revision": 12} | fields)
+    return memories_prefix(lock_of(service)) + instance, msgspec.json.encode(value)
+
+
+def crash(service: str, instance: str, revision: int = 12, **fields: Any) -> tuple[str, bytes]:
+    """Return the key and the value of a service's last crash."""
+    usual = {"prefixes": ("shop/",), "reason": FAILED["reason"], "first_revision": revision, "read_revision": revision}
+    return crash_key(lock_of(service)), msgspec.json.encode(
+        Crash(instance=instance, revision=revision, **usual | fields)
+    )
+
+
+def keep(node: Node, key: str, value: bytes) -> None:
+    send(node, "PUT", f"/kv/{key}?ttl={LONG_TTL_S}s", value)
+
+
 async def skip_time(page: Page, seconds: float, clock: str = "performance") -> None:
     """Put a clock of the page forward. While a machine sleeps, only the clock "Date" runs."""
     await page.evaluate(f"{{ const now = {clock}.now.bind({clock}); {clock}.now = () => now() + {seconds * 1000}; }}")
@@ -65,7 +92,7 @@ async def replace_reads(page: Page, response: str) -> None:
     """From now on, each read of the records has this result."""
     await page.evaluate(
         "{ const {fetch} = window;"
-        f"window.fetch = (path, options) => path.includes('rollout') ? {response} : fetch(path, options) }}"
+        f"window.fetch = (path, options) => path.includes('prefix=rollout') ? {response} : fetch(path, options) }}"
     )
 
 
