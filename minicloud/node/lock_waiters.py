@@ -23,9 +23,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
+from minicloud.common.limits import MAX_OPERATIONS
 from minicloud.kv.commands import (
     ALWAYS,
-    MAX_OPERATIONS,
     Acquire,
     Command,
     Delete,

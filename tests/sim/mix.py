@@ -164,7 +164,7 @@ class Mix:
             case "add":
                 return Add(key, random.choice((1, 1, 1, -20, 2**62)), ttl_ms, fence)
             case "delete_prefix":
-                return DeletePrefix(random.choice((key, key[:1])), fence)
+                return DeletePrefix(random.choice((key, key[:1])), fence, spares_locks=request.pick < 0.5)
             case "put_many":
                 return PutMany(tuple((name, value, ttl_ms) for name in (key, f"{key}/a", f"{key}/b")), fence)
             case _:

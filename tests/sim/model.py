@@ -265,12 +265,8 @@ class Model:
         match command:
             case Transaction():
                 return self._transact(revision, command)
-            case DeletePrefix(prefix):
-                found = sorted(key for key in self._records if key.startswith(prefix))
-                deleted = found[: store.MAX_DELETED_KEYS]
-                for key in deleted:
-                    self._set(key, None)
-                return DeletePrefixDone(revision, len(deleted), more=found != deleted)
+            case DeletePrefix():
+                return self._delete_prefix(revision, command)
             case PutMany(puts):
                 if conflict := next(filter(None, (self._held(put[0]) for put in puts)), None):
                     return conflict
@@ -314,6 +310,19 @@ class Model:
         if written is not None:
             return Conflict(written, "changed", now[written].revision)
         return None if then == now else Conflict(guard.prefix, "changed", None)
+
+    def _delete_prefix(self, revision: int, command: DeletePrefix) -> DeletePrefixDone:
+        most = store.MAX_DELETED_KEYS
+        found = sorted(key for key in self._records if key.startswith(command.prefix) and key > command.after)
+        locks = [key for key in found if command.spares_locks and self._held(key)]
+        others = [key for key in found if key not in locks]
+        beyond = [*locks[most:], *others[most:]]
+        if beyond:
+            locks, others = ([key for key in keys if key < min(beyond)] for keys in (locks, others))
+        for key in others:
+            self._set(key, None)
+        after = locks[-1] if beyond and len(locks) == most else ""
+        return DeletePrefixDone(revision, len(others), bool(beyond), len(locks) if after or not beyond else 0, after)
 
     def _held(self, key: str) -> Conflict | None:
         """Return the refusal of a write to a key that was taken as a lock. Up to format 9, there is none."""

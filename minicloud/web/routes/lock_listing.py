@@ -16,6 +16,7 @@ from attrs import frozen
 from minicloud.common.durations import format_ttl
 from minicloud.common.limits import MAX_HOLDER_BYTES, MAX_PAGE_ITEMS
 from minicloud.http.messages import Result, json_line
+from minicloud.kv.commands import SPARED_LOCKS_FORMAT
 from minicloud.kv.owners import Owners
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import extras_of, fence_of
@@ -58,6 +59,8 @@ class ListedLockDocument(msgspec.Struct):
     """The id of the Consul session that holds the lock, if one does."""
     owner: str | None = None
     """The token that created that session."""
+    survives_prefix_delete: bool = False
+    """Whether ``DELETE /kv?prefix=`` leaves the key alone."""
 
 
 class LocksDocument(msgspec.Struct):
@@ -112,6 +115,7 @@ def _document(node: Node, owners: Owners, key: str) -> ListedLockDocument:
     if record is not None:
         shown.holder = record.value[:MAX_HOLDER_BYTES].decode("utf-8", "replace")
         shown.fence = None if (number := fence_of(record)) is None else f"{key}:{number}"
+        shown.survives_prefix_delete = bool(extras_of(record).ticket) and node.cluster_format >= SPARED_LOCKS_FORMAT
         left_s = node.expires_in(key, record)
         lease = store.leases.get(extras_of(record).lease)
         if lease is not None:

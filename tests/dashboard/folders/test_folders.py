@@ -171,7 +171,6 @@ async def test_an_undo_does_not_blame_a_ttl_alone_for_a_dropped_value(node: Node
         ("DELETE /history-rules?prefix=&all", "cannot be undone", False),
         ("PUT /history-rules?prefix=sh&raw_prefix&versions=0", "cannot be undone", False),
         ("PUT /history-rules?prefix=shop/db/&versions=0", "a part of this folder", True),
-        ("POST /locks/shop/lock?ttl=5m", "The folder has locks", True),
     ],
 )
 @pytest_twisted.ensureDeferred
@@ -184,6 +183,22 @@ async def test_the_dialog_warns_of_what_is_lost(
     assert warning in await keys.page.text("question-warning")
     await confirm(keys, "Deleted")
     assert await keys.is_visible("undo-folder") == offers_undo
+
+
+@pytest_twisted.ensureDeferred
+async def test_held_locks_stay_and_the_dialog_warns_of_those_of_sessions(node: Node, browser: Browser) -> None:
+    total = send(node, "GET", "/kv?prefix=shop/&count")["count"]
+    send(node, "POST", "/locks/shop/lock?ttl=5m")
+    session = send(node, "PUT", "/v1/session/create")["ID"]
+    assert send(node, "PUT", f"/v1/kv/shop/consul?acquire={session}")
+    keys = await begin_delete(browser, node)
+    question = await keys.page.text("question")
+    assert f"This deletes {total + 1} keys" in question and "1 held lock will stay" in question
+    assert "This frees locks" in await keys.page.text("question-warning")
+    await confirm(keys, f"Deleted {total + 1} keys under “shop/”. 1 held lock stayed.")
+    await keys.page.click("delete-folder")
+    await keys.page.until_text("folder-message", "Nothing to delete: the folder has only 1 held lock")
+    assert send(node, "DELETE", "/kv/shop/lock")["deleted"]
 
 
 @pytest_twisted.ensureDeferred

@@ -5,6 +5,8 @@ import pytest
 from minicloud.kv import operations
 from minicloud.kv import store as store_module
 from minicloud.kv.commands import (
+    SPARED_LOCKS_FORMAT,
+    Acquire,
     Add,
     Condition,
     Delete,
@@ -14,6 +16,7 @@ from minicloud.kv.commands import (
     Precondition,
     Put,
     PutMany,
+    Stamped,
     Transaction,
 )
 from minicloud.kv.outcomes import (
@@ -45,6 +48,14 @@ def test_many_puts_have_the_same_revision_and_the_last_one_for_a_key_wins():
     assert store.apply(2, PutMany((("a", b"1", 0), ("b", b"2", 0), ("b", b"3", 500)))) == PutManyDone(2, 3)
     assert store.get("a") == Record(b"1", 2, 1, 2)
     assert store.get("b") == Record(b"3", 2, 2, 1, 500, 2)
+
+
+def test_a_step_passes_a_limited_number_of_locks(monkeypatch):
+    monkeypatch.setattr(store_module, "MAX_DELETED_KEYS", 2)
+    locks = [Acquire(f"b/{number}", b"", 1000, "ticket") for number in range(3)]
+    store = store_of(Stamped(Put("b/z", b""), time_ms=1, format=SPARED_LOCKS_FORMAT), *locks)
+    assert store.apply(7, DeletePrefix("b/", spares_locks=True)) == DeletePrefixDone(7, 0, True, 2, after="b/1")
+    assert store.apply(8, DeletePrefix("b/", spares_locks=True, after="b/1")) == DeletePrefixDone(8, 1, False, 1)
 
 
 def test_a_prefix_is_deleted_in_steps(monkeypatch):

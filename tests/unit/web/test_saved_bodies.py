@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.kv.commands import MAX_OPERATIONS
+from minicloud.common.limits import MAX_OPERATIONS
 from tests.support.download import Download
 from tests.support.saved_files import SAVED, powershell
 from tests.unit.web.backups import download

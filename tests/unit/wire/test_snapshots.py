@@ -5,8 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from minicloud.common.json_lines import MAX_INT
-from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
-from minicloud.kv.commands import MAX_OPERATIONS
+from minicloud.common.limits import MAX_OPERATIONS, MAX_VALUE_BYTES_LIMIT
 from minicloud.kv.idempotency import RememberedOutcome
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.outcomes import AddDone, GetDone, TransactionDone

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 from twisted.internet.defer import succeed
 
-from minicloud.kv.commands import MAX_OPERATIONS
+from minicloud.common.limits import MAX_OPERATIONS
 from minicloud.kv.outcomes import ResultsTooLarge, TransactionFailed
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from tests.support.memory_http import CURL, encode_request
