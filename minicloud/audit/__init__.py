@@ -2,7 +2,8 @@
 
 ``changes`` turns the applied log entries into lines, and ``web`` reports reads and refusals. Both
 hand their lines to ``log``, which queues them, so that no request waits for the disk. A thread
-appends them to the files in ``rotation``. ``format`` has what their readers need, too.
+appends them to the files in ``rotation``. ``format`` has what their readers need, too, and
+``reading`` answers ``cloudctl audit`` from copies of the files.
 
 The folder::
 
