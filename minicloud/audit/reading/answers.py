@@ -58,7 +58,6 @@ class _Inquiry:
         self._cleanup = cleanup
         self._changes = SortedRows(cleanup)
         self._numbers = count()  # They keep the order of a revision's lines.
-        self._reads = Tally(cleanup)
         self._refusals = Tally(cleanup)
         self._authors_of_many: set[str] = set()
 
@@ -140,6 +139,10 @@ class _Distinct:
 
 class _AuthorInquiry(_Inquiry):
     """Who has done anything, or what has one author done?"""
+
+    def __init__(self, archive: Archive, question: Question, cleanup: ExitStack) -> None:
+        super().__init__(archive, question, cleanup)
+        self._reads = Tally(cleanup)
 
     def answer(self) -> Answer:
         authors = Tally(self._cleanup)
@@ -237,11 +240,10 @@ class _KeyInquiry(_Inquiry):
     def _read_accesses(self) -> None:
         key = self._key
         for line in chain.from_iterable(self._asked_accesses()):
-            if not line.covers(key):
+            if line.key != key and not line.covers(key):
                 continue
             by = line.by or ""
             if line.action == _READ:
-                self._reads.add(by, line.time or ALWAYS, line.address)
                 if (reader := self._readers.get(by)) is None:
                     reader = self._readers[by] = Reader()
                 reader.add(line, key)
@@ -257,8 +259,10 @@ class _KeyInquiry(_Inquiry):
                     self._readers[grant.token].limit_by(grant, evidence)
         puts = ((row[-6], row[-4]) for row in changes if row[-2])
         values = Values(puts, evidence, self._period)
-        for by, first, last, addresses, _ in self._reads:
-            yield _row(by, first, last, addresses) | {"revision": values.newest_seen_by(self._readers[by])}
+        for by in sorted(self._readers):
+            reader = self._readers[by]
+            row = _row(by, reader.last and reader.first, reader.last, sorted(reader.addresses))
+            yield row | {"revision": values.newest_seen_by(reader)}
 
     def _token_rows(self, evidence: Evidence) -> Iterator[Row]:
         if self._by in (None, ADMINISTRATOR):

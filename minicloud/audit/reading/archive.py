@@ -62,11 +62,12 @@ class Stretch:
 
     @property
     def began(self) -> str:
-        return (self.start or self.first).time or ALWAYS
+        """An access is a little older than its ``start``. A new node's changes are much older."""
+        time = (self.start or self.first).time or ALWAYS
+        return min(time, self.first.time or time) if self.stem == ACCESS else time
 
     @property
     def ended(self) -> str:
-        """A new node's first changes are older than their ``start``."""
         return max(self.began, self.last.time or ALWAYS)
 
     @property

@@ -188,7 +188,9 @@ def _lost_reads(stretches: list[Stretch]) -> Iterator[tuple[str, str]]:
             # If the clock has gone back, the order of the times says nothing.
             yield reached[earlier] if reached[earlier] <= stretch.began else ALWAYS, stretch.began or FOREVER
         if stretch.follows_damage and reached[earlier] < stretch.began:
-            yield reached[earlier], stretch.began
+            copies = stretches[earlier : bisect_right(beginnings, stretch.began)]
+            if not any(each.count and not each.follows_damage for each in copies):
+                yield reached[earlier], stretch.began
         if stretch.precedes_damage:
             index = bisect_left(beginnings, stretch.ended)
             if (

@@ -51,6 +51,7 @@ class _Cover(NamedTuple):
     low: int
     began: str
     high: int
+    top: int  # The highest revision that it shows to exist, even if it lacks lines of it.
     ended_ms: int
 
 
@@ -86,16 +87,18 @@ class History:
             # A power loss can take lines from the middle of a file. Then another file has both.
             if any(_has(span, older) and _has(span, newer) for span in self._spans):
                 continue
-            later = map(_parts, self._entries[self._index_of(revision) :])
+            first = min(revision, _parts(newer)[0])
+            later = map(_parts, self._entries[self._index_of(first) :])
             undone = (each for each in later if time_ms <= each[1] < newer_ms)
             last, after_ms = max(undone, key=lambda each: each[::-1])
-            rollbacks.append(Rollback(revision, last, after_ms, newer_ms))
+            rollbacks.append(Rollback(first, last, after_ms, newer_ms))
         return rollbacks
 
     def _contradictions(self, span: Span) -> Iterator[tuple[int, int, int]]:
-        """Find the entries that the span passes over, although they are older than its next entry.
+        """Find entries of other spans that this one passes over. Each contradicts its next entry.
 
-        Yield the time of that next entry, the older entry, and the next entry.
+        Yield the time of the newer of the two, the older one, and the newer one. Leave out those
+        that tell of the same rollback again.
         """
         if not span.revisions:
             return
@@ -104,6 +107,7 @@ class History:
         if end - begin == len(span.revisions):
             return
         found_ms = 0
+        is_undone = False
         for index in range(begin, end):
             revision, time_ms = _parts(entry := self._entries[index])
             if time_ms < found_ms:
@@ -112,6 +116,9 @@ class History:
             if time_ms < span.times[own]:
                 found_ms = span.times[own]
                 yield found_ms, entry, _entry(span.revisions[own], found_ms)
+            elif time_ms > span.times[own] and not is_undone:
+                is_undone = True
+                yield time_ms, _entry(span.revisions[own], span.times[own]), entry
 
     def _index_of(self, revision: int) -> int:
         return bisect_left(self._entries, _entry(revision, 0))
@@ -126,23 +133,30 @@ class History:
             shared = []
             for cover in covers:
                 one, other = sorted((era, bisect_right(borders, cover.ended_ms)))
-                high = min([cover.high, *(each.first - 1 for each in self.rollbacks[one:other])])
-                if one == other or cover.low <= high:
-                    shared.append(cover._replace(high=high))
+                top = min([cover.top, *(each.first - 1 for each in self.rollbacks[one:other])])
+                if one == other or cover.low <= top:
+                    shared.append(cover._replace(high=min(cover.high, top), top=top))
             yield from self._uncovered(shared)
 
     def _uncovered(self, covers: list[_Cover]) -> Iterator[Hole]:
         reached = 0
         for cover in sorted(covers):
             if cover.low > reached + 1:
-                since = self._time_up_to(reached)
-                # If a clock is wrong, it is better to report a hole for too long a period.
-                yield Hole(reached + 1, cover.low - 1, since, cover.began if cover.began > since else FOREVER)
+                yield self._hole(reached + 1, cover.low - 1, cover.began or FOREVER)
             reached = max(reached, cover.high, cover.low - 1)
+        if (top := max((cover.top for cover in covers), default=0)) > reached:
+            yield self._hole(reached + 1, top, FOREVER)
 
-    def _time_up_to(self, revision: int) -> str:
-        index = self._index_of(revision + 1)
-        return (index and time_text(_parts(self._entries[index - 1])[1])) or ALWAYS
+    def _hole(self, first: int, last: int, until: str) -> Hole:
+        index = self._index_of(first)
+        earlier = (_time_of(self._entries[each]) for each in reversed(range(index)))
+        since = next(earlier, ALWAYS)
+        if since <= until:
+            return Hole(first, last, since, until)
+        # A clock has gone back, so the lines may have the times from before that, or from after.
+        later = (_time_of(self._entries[each]) for each in range(self._index_of(last + 1), len(self._entries)))
+        earliest = next((time for time in earlier if time <= until), ALWAYS)
+        return Hole(first, last, earliest, next((time for time in later if time >= since), FOREVER))
 
     def _covers(self) -> Iterator[_Cover]:
         by_node = defaultdict(list)
@@ -167,9 +181,8 @@ def _covers_of(stretch: Stretch, reached: int, unfinished: set[int | None]) -> I
         if span is stretch.spans[0] and stretch.is_unchained and reached:
             low = min(low, reached + 1)  # 0.22 cannot show that a piece is missing.
         if span is stretch.spans[-1] and (stretch.precedes_damage or high in unfinished):
-            yield _Cover(high + 1, FOREVER, high, ended_ms)  # This covers nothing, but the revision exists.
             high -= 1
-        yield _Cover(low, span.began, high, span.times[-1] if span.times else ended_ms)
+        yield _Cover(low, span.began, high, span.high, span.times[-1] if span.times else ended_ms)
 
 
 def _entry(revision: int, time_ms: int) -> int:
@@ -178,6 +191,10 @@ def _entry(revision: int, time_ms: int) -> int:
 
 def _parts(entry: int) -> tuple[int, int]:
     return entry >> _TIME_BITS, entry & _TIME_MASK
+
+
+def _time_of(entry: int) -> str:
+    return time_text(entry & _TIME_MASK) or ALWAYS
 
 
 def _has(span: Span, entry: int) -> bool:

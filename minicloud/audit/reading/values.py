@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterable
@@ -17,10 +18,15 @@ from minicloud.audit.reading.tokens import Grant
 
 _NO_LIMIT = 2**63 - 1
 
+_FEW_ADDRESSES = 16  # A set would take four times the memory of a tuple.
+
 
 class Reader(Struct, gc=False):
-    """Of an author's reads of the key, those that can have shown the newest value."""
+    """An author's reads of the key: when, from where, and which can have shown the newest value."""
 
+    first: str = FOREVER
+    last: str = ALWAYS
+    addresses: tuple[str, ...] | set[str] = ()
     # A revision and a time each. The first two differ only if revisions were used twice.
     highest: tuple[int, str] | None = None
     latest: tuple[int, str] | None = None
@@ -30,6 +36,12 @@ class Reader(Struct, gc=False):
 
     def add(self, line: Line, key: str) -> None:
         time = line.time or ALWAYS
+        if ALWAYS < time < self.first:
+            self.first = time
+        if time > self.last:
+            self.last = time
+        if line.address and line.address not in self.addresses:
+            self._add_address(sys.intern(line.address))
         if line.revision is None:
             self.open_time = max(self.open_time or ALWAYS, time or FOREVER)
             return
@@ -38,8 +50,16 @@ class Reader(Struct, gc=False):
             self.highest = read
         if self.latest is None or time >= self.latest[1]:
             self.latest = read
-        if line.key == key:
-            self.own_revision = max(self.own_revision, line.revision)
+        if line.revision > self.own_revision and line.key == key:
+            self.own_revision = line.revision
+
+    def _add_address(self, address: str) -> None:
+        if isinstance(self.addresses, set):
+            self.addresses.add(address)
+        elif len(self.addresses) < _FEW_ADDRESSES:
+            self.addresses += (address,)
+        else:
+            self.addresses = {*self.addresses, address}
 
     def limit_by(self, grant: Grant, evidence: Evidence) -> None:
         """A token's watches end with its right. Call this for its grants, the oldest first."""
