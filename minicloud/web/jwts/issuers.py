@@ -101,7 +101,6 @@ class Issuer:
             pass
         finally:
             self._fetching = None
-            sender.close()  # An idle connection could be dead by the next fetch.
             if self._next_fetch_at < inf:
                 self._timer = self._reactor.callLater(REFRESH_S if has_succeeded else PAUSE_S, self._refresh_when_due)
             for waiter in list(self._waiters):
@@ -117,6 +116,8 @@ class Issuer:
                 response = await sender.fetch("GET", url, _HEADERS, timeout_s=left_s, max_bytes=MAX_JWKS_BYTES)
             except RequestFailed as error:
                 raise RequestFailed(f"{url}: {error}") from error
+            finally:
+                sender.close()  # The server may close an idle connection, and a sender never retries.
             if response.status != 200:
                 raise RequestFailed(f"{url}: status {response.status}")
             return response.body

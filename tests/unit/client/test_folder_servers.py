@@ -20,6 +20,7 @@ from minicloud.client_config.inherited import INHERITED_VARIABLE
 from tests.support.certificates import Authority
 from tests.support.client_folders import Folder
 from tests.support.clients import CLIENTS, client_of
+from tests.support.issuers import MockIssuer
 from tests.support.scripted_servers import NO_LEADER, PUT_DONE, Network, document, problem, silence
 from tests.support.threaded_server import ReceivedRequest, Reply, ThreadedServer
 
@@ -166,6 +167,19 @@ def test_a_token_that_our_cluster_has_refused_counts_as_changed(network: Network
     stop(network, "a:443")
     folder.list("new")
     assert_stays(network, kv)
+
+
+@pytest.mark.parametrize("audience", ["ours", "theirs"])
+def test_the_next_jwt_counts_as_unchanged_if_it_is_for_our_cluster(network: Network, folder: Folder, audience) -> None:
+    folder.write("token", MockIssuer().jwt(aud="ours"))
+    kv = connect(network)
+    folder.write("token", MockIssuer().jwt(aud=audience))
+    folder.list("new")
+    if audience == "ours":
+        network.result(kv.put("k", "v"))
+        assert network.requests()[-1] == "PUT new:443/kv/k"
+    else:
+        assert_stays(network, kv)
 
 
 def test_tokens_can_be_replaced_before_and_after_a_move(network: Network, folder: Folder) -> None:

@@ -19,6 +19,9 @@ def cluster(*statuses):
     [
         (({"auth_reads": True}, {}, {"auth_reads": False}), "open_reads", "all keys on n3 without"),
         (({}, {}, {"audit_problem": "access.jsonl: Full"}), "audit_unwritable", "n3: access.jsonl: Full."),
+        (({}, *[{"jwt_problems": {"a": "status 503"}}] * 2), "issuer_keys", "n3 cannot get the keys of a: status 503."),
+        (({"jwt_issuers": {"a": "kv"}}, {}, {"jwt_issuers": {}}), "different_issuers", "lacks a on n3."),
+        (({"jwt_issuers": {"a": "kv"}}, {}, {"jwt_issuers": {"a": "x"}}), "different_issuers", "'x' on n3"),
         (({}, {"watch_refused_seconds_ago": 0}, {}), "watches_refused", ", n2 had no room"),
         (({"expiring_tokens": 2}, {}, {}), "token_expires", "2 tokens of applications expire"),
     ],
@@ -40,6 +43,7 @@ def test_a_warning_changes_neither_the_code_nor_the_risks_nor_the_troubles(statu
         [{"auth_reads": False, "has_auth_token": False}] * 3,
         [{"auth_reads": True}, {}, {"auth_reads": None}],
         [{"auth_reads": False}, {}, {}],
+        [{"jwt_issuers": {"a": "kv"}}, {"jwt_issuers": {"a": "kv"}}, {}],
         [{"watch_refused_seconds_ago": 300}, {}, {}],
         [{}, {"expiring_tokens": 1}, {}],
     ],

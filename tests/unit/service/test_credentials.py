@@ -15,9 +15,11 @@ from twisted.logger import capturedLogs, formatEvent
 from minicloud.common.addresses import Address
 from minicloud.common.system.stopwatch import Stopwatch
 from minicloud.config import Settings, TlsSettings
+from minicloud.config.settings import IssuerSettings
 from minicloud.peer.proofs import secret_from_token
 from minicloud.service.credentials import CHECK_INTERVAL_S, DAY_S, DEMO_SECRET, RETRY_S, Credentials
 from tests.support.certificates import Authority
+from tests.support.issuers import MockIssuer
 from tests.support.mounted_secret import mount
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -80,6 +82,18 @@ def test_a_swapped_symbolic_link_is_followed(tmp_path: Path) -> None:
     mount(tmp_path, token="new")
     node.wait()
     assert node.credentials.tokens == ("new",)
+
+
+def test_each_issuers_keys_are_reloaded_although_another_file_is_bad(tmp_path: Path) -> None:
+    paths = {name: tmp_path / f"{name}.json" for name in ("a", "b")}
+    for path in paths.values():
+        path.write_text(MockIssuer().jwks().decode(), encoding="utf-16")  # as PowerShell's ``>`` saves it
+    node = WatchedCredentials(jwt_issuers=tuple(IssuerSettings(name, "kv", path) for name, path in paths.items()))
+    paths["a"].write_text("Forbidden")
+    paths["b"].write_text('{"keys": []}')
+    assert f"jwt_issuers[0].keys_file: {paths['a']}: expected a JWKS" in node.wait()[0]
+    assert {name: list(keys) for name, keys in node.credentials.issuer_keys.items()} == {"a": ["first"], "b": []}
+    assert node.credentials.failures() == {"jwt_issuers[0].keys_file": True, "jwt_issuers[1].keys_file": False}
 
 
 def test_a_file_that_is_being_written_is_not_used(file: Path) -> None:

@@ -50,6 +50,32 @@ def test_the_output_of_create_is_a_token_file(cluster: StandInCluster, cloudctl:
     assert "was revoked" in cloudctl("get", "b/1", *own).err
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("create", "new", "--prefix", "shop/*"),
+        ("create", "new", "--read-prefix", "*/shop/"),
+        ("edit", "old", "--add-prefix", "shop/*/"),
+        ("edit", "old", "--add-read-prefix", "*"),
+    ],
+)
+def test_a_prefix_is_no_pattern(cluster: StandInCluster, cloudctl: Cloudctl, words) -> None:
+    cloudctl("token", "create", "old", "--prefix", "a/")
+    refused = cloudctl("token", *words)
+    assert (refused.status, "prefixes are no patterns" in refused.err, "--raw-prefix" in refused.err) == (2, True, True)
+    assert rights_in_list(cloudctl)[1:] == ["old\tread, write\ta/\tnever"]
+
+
+@pytest.mark.medium
+def test_a_prefix_with_a_star_can_be_forced_and_removed(
+    network: Network, monkeypatch: pytest.MonkeyPatch, cloudctl: Cloudctl
+) -> None:
+    simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
+    assert cloudctl("token", "create", "app", "--prefix", "a/*", "--raw-prefix").status == 0
+    assert cloudctl("token", "edit", "app", "--add-prefix", "b/*", "--raw-prefix").status == 0
+    assert cloudctl("token", "edit", "app", "--remove-prefix", "a/*").out.strip() == b"app: read, write; b/*"
+
+
 def test_the_try_of_an_open_read_does_not_use_the_token_file(
     cluster: StandInCluster, cloudctl: Cloudctl, tmp_path
 ) -> None:

@@ -337,6 +337,18 @@ def test_an_added_node_gets_the_settings_that_all_others_share(init: Init) -> No
     ]
 
 
+def test_a_new_node_gets_the_files_of_the_issuers(init: Init) -> None:
+    issuers = "jwt_issuers:\n  - issuer: a\n    audience: kv\n    keys_file: ./keys.json\n"
+    issuers += "  - issuer: https://b.test\n    audience: kv\n    ca_file: b.pem\n"
+    for node in ("node1", "node2", "node3"):
+        edit(node, "auth_reads: true\n", "auth_reads: true\n" + issuers)
+        (PROD / node / "keys.json").write_text('{"keys": []}')
+        shutil.copy(PROD / node / "ca.pem", PROD / node / "b.pem")
+    init("--add", "node4=10.0.0.4")
+    first, second = started(PROD / "node4").jwt_issuers
+    assert (first.keys_file.read_text(), second.ca_file) == ('{"keys": []}', (PROD / "node4/b.pem").absolute())
+
+
 def test_a_renewal_that_renews_nothing_says_so(init: Init, cloudctl: Cloudctl) -> None:
     assert cloudctl("init", "other", *THREE).status == 0
     shutil.copytree("other/ca", PROD / "ca", dirs_exist_ok=True)

@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from minicloud.audit.events import EVENTS
+from minicloud.kv.commands import CreateToken
+from minicloud.kv.outcomes import TokenDone
 from minicloud.web.middleware.access import digest_of
 from minicloud.wire.handshake import FORMAT
 from tests.sim.formats import world_in_upgrade
@@ -54,6 +57,12 @@ def test_such_a_token_has_no_secret_no_ttl_and_no_pattern(world, issuer):
     assert (taken.problem, "'ci'" in taken.json["detail"]) == ("token_exists", True)
     assert world.ask("POST", "/tokens/ci", BEARER | JSON, b'{"grace": "0"}', node="follower").problem == "bad_body"
     assert [(each["issuer"], each["subject"]) for each in listed(world).values()] == [(issuer.url, SUBJECT)]
+
+
+def test_the_audit_log_has_the_pair(world, issuer):
+    command = CreateToken("ci", bytes(32), issuer=issuer.url, subject=SUBJECT)
+    (event,) = EVENTS[CreateToken](world.node().store, command, TokenDone(1, changed=True))
+    assert (event["action"], event["issuer"], event["subject"]) == ("token_create", issuer.url, SUBJECT)
 
 
 def test_only_the_leaders_issuers_count(world):
