@@ -19,7 +19,7 @@ EXAMPLES = [
     each
     for guide in ("docs/production.md", "docs/maintenance.md", "docs/backups.md")
     for each in document.examples(guide)
-    if each.block.mark == "production" or re.match(r"cloudctl (init|remove) ", each.block.text)
+    if each.block.mark in ("production", "backup-machine") or re.match(r"cloudctl (init|remove) ", each.block.text)
 ]
 
 FIRST_MACHINES = {"node1": "10.0.0.1", "node2": "10.0.0.2", "node3": "10.0.0.3"}
@@ -149,7 +149,9 @@ def without_installation(commands: str) -> str:
 
 def on_backup_machine(commands: str) -> str:
     """The test's folder stands for all folders of that machine."""
-    commands = without_installation(commands).replace("cd /root\n", "")
+    commands = (
+        without_installation(commands).replace("cd /root\n", "").replace("/opt/minicloud/bin/cloudctl", "cloudctl")
+    )
     return re.sub(r"/(opt|var)/[\w/-]+/", "./", commands).replace("$(date +%a)", "Mon")
 
 

@@ -50,6 +50,7 @@ ELSEWHERE = {
     "kubernetes": "tests/shipped/test_kubernetes.py",
     "kubernetes-update": "tests/shipped/test_kubernetes.py",
     "production": "tests/shipped/guides/production_operator.py",
+    "backup-machine": "tests/shipped/guides/production_operator.py",
     "passwords": "tests/shipped/guides/test_passwords.py",
     "audit": "tests/shipped/guides/test_audit.py",
     "jwt-issuers": "tests/shipped/guides/test_jwts.py",

@@ -4,6 +4,7 @@ They still hold after a machine was replaced. A standby in a second site then ta
 ``docs/backups.md``.
 """
 
+import json
 import re
 import shlex
 import shutil
@@ -18,6 +19,7 @@ from tests.shipped.guides.production_operator import (
     BACKUP,
     EXAMPLES,
     FIRST_HOSTS,
+    FIRST_MACHINES,
     ProductionOperator,
     on_backup_machine,
     operator_in,
@@ -98,7 +100,8 @@ def set_up_archive(operator: ProductionOperator) -> str:
     (operator.terminal.folder / "copy-audit-log.sh").write_text(operator.read("rsync -a").block.text)
     operator.run('chmod +x ssh\nexport RSYNC_RSH="$PWD/ssh"')
     nightly = operator.cron_job("MAILTO")
-    operator.run(on_backup_machine(operator.read("sh copy-audit-log.sh").block.text))
+    answer = operator.run(on_backup_machine(operator.read("sh copy-audit-log.sh").block.text))
+    assert all(name in answer for name in FIRST_MACHINES), answer
     return nightly
 
 
@@ -177,6 +180,7 @@ def test_the_cluster_has_all_nine_items_and_outlives_a_machine_and_a_site(operat
     assert "read-on-the-new-machine" in operator.practise()
     check_monitoring(operator)
     for key in ("read-on-the-old-machine", "read-on-the-new-machine"):
-        operator.run(f"grep {key} archive/10.0.0.2/access*")
+        answer = json.loads(operator.run(f"cloudctl audit archive --key {key} -o json"))
+        assert "ann" in [read["by"] for read in answer["reads"]]
 
     lose_the_site(operator)

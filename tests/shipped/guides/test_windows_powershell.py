@@ -29,6 +29,7 @@ TRAPS = {
 }
 
 ON_LINUX_SERVERS = {
+    "backup-machine",
     "systemd",
     "systemd-audit",
     "systemd-check",
@@ -103,7 +104,8 @@ def test_every_command_works_or_has_a_form_for_powershell(guide: str) -> None:
     commands = commands_for_powershell(guide)
     assert {command: traps for command in commands if (traps := traps_in(command))} == {}
     if any(command.startswith("curl ") for command in commands):
-        assert "`curl.exe`" in document.prose(guide), "curl is an alias for another command"
+        is_warned = "`curl.exe`" in document.prose(guide) or "windows.md#read-the-other-guides" in document.links(guide)
+        assert is_warned, "curl is an alias for another command"
 
 
 STAND_INS = """
