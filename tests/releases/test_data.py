@@ -10,6 +10,7 @@ from minicloud.common.durations import parse_seconds
 from tests.releases.sources import KEPT, RELEASES
 from tests.releases.writing import ADMIN_TOKEN, history_of
 from tests.support.cluster import nodes_in, wait_for
+from tests.support.issuers import AUDIENCE, MockIssuer
 from tests.support.processes import CLOUDCTL, run
 from tests.support.with_token import with_token
 
@@ -21,6 +22,7 @@ from tests.support.with_token import with_token
 # In ``kept/format-9``, each has an edited token with an earlier secret and a last use. Its backup has them, too.
 # In ``kept/format-10``, each has an administrator's token with a last use that was moved back, and writes that held locks have refused.
 # Its log has changes of members with their author.
+# In ``kept/format-11``, each has a delete by prefix that has left a lock, a token for JWTs, and one whose name is a mail address.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
@@ -84,7 +86,7 @@ def unpack(release, nodes):
 
 @pytest.mark.medium(but_first=1)
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 11))])
+@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 12))])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)
@@ -225,6 +227,34 @@ def test_the_administrators_of_format_10_come_back_from_a_full_backup(tmp_path):
 
 
 @pytest.mark.thorough
+def test_the_tokens_and_kept_locks_of_format_11_open_whole_and_the_tokens_come_back_from_a_backup(tmp_path):
+    secrets = json.loads((KEPT / "format-11" / "tokens.json").read_text(encoding="ascii"))
+    assert list(secrets) == ["snapshot", "log"]
+    issuer = MockIssuer()
+    (tmp_path / "issuer.json").write_bytes(issuer.jwks())
+    issuers = [{"issuer": issuer.url, "audience": AUDIENCE, "keys_file": "issuer.json"}]
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-11", nodes)
+        opened, new = (
+            nodes.add(name, bootstrap=True, auth_token=ADMIN_TOKEN, auth_reads=True, jwt_issuers=issuers).start()
+            for name in ("node1", "new")
+        )
+        backup = (KEPT / "format-11" / "backup.ndjson").read_bytes()
+        restore = partial(with_token(new.wait_ready(), ADMIN_TOKEN).succeed, Content_Type="application/x-ndjson")
+        restore("POST", "/raft/restore?all", backup)
+        admin = with_token(opened.wait_ready(), ADMIN_TOKEN)
+        for part, secret in secrets.items():
+            retry = admin.ask("DELETE", f"/kv?prefix={part}/report/", Idempotency_Key=f"clear-{part}").json()
+            assert (retry["deleted"], retry["kept_locks"]) == (1, 1)
+            assert admin.json(f"/history/{part}/by-ann")["versions"][0]["by"] == f"ann+{part}@example.com"
+            for node in (opened, new):
+                for token in (secret, issuer.jwt(f"job:{part}")):
+                    statuses = [with_token(node, token).ask("PUT", f"/kv/{key}").status for key in (f"{part}/a", "b")]
+                    assert statuses == [200, 403]
+        nodes.check_logs()
+
+
+@pytest.mark.thorough
 def test_the_history_of_format_7_opens_whole(tmp_path):
     kept = json.loads((KEPT / "format-7" / "history.json").read_text(encoding="ascii"))
     with nodes_in(tmp_path) as nodes:
@@ -298,7 +328,7 @@ def test_leases_queues_and_tokens_go_on_working(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8", "format-9", "format-10"])
+@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8", "format-9", "format-10", "format-11"])
 def test_a_backup_fills_a_new_cluster_and_replaces_a_live_one(release, tmp_path):
     backup = str(KEPT / release / "backup.ndjson")
     with nodes_in(tmp_path) as nodes:

@@ -11,7 +11,7 @@ from io import BytesIO
 import pytest
 
 from minicloud import __version__
-from minicloud.client import Client, ClientError, Conflict, ErrorResponse, LockTaken
+from minicloud.client import Client, ClientError, ErrorResponse, LockTaken
 from tests.releases.served import cluster_of
 from tests.releases.sources import LAST_RELEASE
 from tests.releases.writing import ADMIN_TOKEN
@@ -103,25 +103,23 @@ def test_an_upgrade_node_by_node_and_back_loses_no_write_and_no_version(old, tmp
         Client([node.url for node in cluster.up], timeout_s=TIMEOUT_S) as kv,
     ):
         kv.set_history_rule("versions/", versions=VERSIONS_OF_A_KEY)
-        for name in ("replaced", "replaced-later", "held"):
-            cluster.up[0].succeed("POST", f"/locks/{name}?ttl=1h&ticket=holder&forward", b"holder")
-        kv.put("replaced", "by the last release")
+        for name in ("before", "mixed", "after"):
+            cluster.up[0].succeed("POST", f"/locks/{name}/lock?ttl=1h&ticket=holder&forward", b"holder")
+        assert kv.delete_prefix("before/").deleted == 1
         with overwriting(cluster) as written:
             load.wait_acknowledged(WRITES)
             # The upgrade of the last node raises the format, which ends the way back.
             for name in NAMES[:-1]:
                 restart(cluster, load, name)
-            kv.put("replaced-later", "in a mixed cluster")
+            assert kv.delete_prefix("mixed/").deleted == 1
             for name in NAMES[:-1]:
                 restart(cluster, load, name, kill=name == "node2", **old)
             assert versions_of(cluster) == {f"{LAST_RELEASE}.0"}
             for name in NAMES:
                 restart(cluster, load, name)
             assert versions_of(cluster) == {__version__}
-            with pytest.raises(Conflict, match="is a lock"):
-                kv.put("held", "refused")
-            values = [kv.get(name).value for name in ("replaced", "replaced-later", "held")]
-            assert values == [b"by the last release", b"in a mixed cluster", b"holder"]
+            assert kv.delete_prefix("after/").kept_locks == 1
+            assert [lock.key for lock in kv.locks()] == ["after/lock"]
             assert [each.result for each in kv.verify().members] == ["ok"] * 3
         assert len(written) > 3
         for node in cluster.up:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import Acquire, Add, Put
-from minicloud.kv.outcomes import AddDone, Conflict, PutDone
+from minicloud.kv.commands import Acquire, Add, DeletePrefix, Put
+from minicloud.kv.outcomes import AddDone, PutDone
 from minicloud.node.errors import UpgradeNeeded
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, OLDEST_PEER_FORMAT
@@ -102,14 +102,14 @@ def test_a_new_command_is_rejected_until_all_members_support_it(monkeypatch):
     check(world)
 
 
-def test_a_held_lock_refuses_a_write_only_when_all_members_would_refuse_it(monkeypatch):
+def test_a_delete_by_prefix_spares_a_lock_only_when_all_members_would_spare_it(monkeypatch):
     world = world_in_upgrade(monkeypatch, "n3")
     leader = elect(world, "n1")
-    for key in ("before", "after"):
-        result(world, leader.node.propose(Acquire(key, b"holder", 3_600_000, "ticket"), 5.0))
-    assert isinstance(result(world, leader.node.propose(Put("before", b"1"), 5.0)), PutDone)
+    result(world, leader.node.propose(Acquire("a/lock", b"holder", 3_600_000, "ticket"), 5.0))
+    with pytest.raises(UpgradeNeeded):
+        result(world, leader.node.propose(DeletePrefix("a/", spares_locks=True), 5.0))
     upgrade(world, "n3")
-    assert isinstance(result(world, leader_of(world).node.propose(Put("after", b"1"), 5.0)), Conflict)
+    assert result(world, leader_of(world).node.propose(DeletePrefix("a/", spares_locks=True), 5.0)).kept_locks == 1
     check(world)
 
 
