@@ -3,13 +3,13 @@
 import pytest
 
 from minicloud.kv.commands import IdempotentRequest, Put, Stamped, Transaction
+from minicloud.kv.keyspace import HELD_LOCKS_FORMAT
 from minicloud.kv.outcomes import Conflict, TransactionFailed
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.sizes import Trial
 from minicloud.kv.store import Store
 from minicloud.node.snapshots.snapshot_payloads import RestoredStore, payloads_of
 from minicloud.wire.entries import decode_entries
-from minicloud.wire.handshake import AUDIT_FORMAT
 
 LOG = (
     b'{"type":"stamped","command":{"type":"acquire","key":"put","value":"aG9sZGVy","ttl_ms":60000,"ticket":"t1"},'
@@ -63,7 +63,7 @@ def test_a_lock_from_before_the_switch_is_protected_after_it_and_after_a_snapsho
     refusal = Conflict("keep", "held", store.get("keep").revision)
     put = Put("keep", b"")
     retryable = IdempotentRequest("id", b"", Transaction(then=(put,)))
-    assert apply(store, Stamped(retryable, time_ms=2, format=AUDIT_FORMAT)) == TransactionFailed(0, True, refusal)
+    assert apply(store, Stamped(retryable, time_ms=2, format=HELD_LOCKS_FORMAT)) == TransactionFailed(0, True, refusal)
     store = from_snapshot(store)
     assert (apply(store, put), apply(store, retryable).reason) == (refusal, refusal)
 
@@ -73,5 +73,5 @@ def test_a_trial_run_frees_the_space_of_a_lock_only_before_the_switch(store):
         return Trial(store).effect_of(store.applied_index + 1, Put("keep", b"")).growth_bytes
 
     assert growth_bytes() < 0
-    apply(store, Stamped(Put("other", b""), time_ms=2, format=AUDIT_FORMAT))
+    apply(store, Stamped(Put("other", b""), time_ms=2, format=HELD_LOCKS_FORMAT))
     assert growth_bytes() == 0
