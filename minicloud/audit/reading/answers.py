@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from itertools import chain, compress, count, islice
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from attrs import frozen
@@ -155,46 +157,44 @@ class _AuthorInquiry(_Inquiry):
                 self._keep_changes(asked, compress(texts, is_asked))
         for asked in self._asked_accesses():
             _add_authors(authors, asked)
-            for line in asked if has_details else ():
-                self._add_access(line)
+            if has_details:
+                self._add_accesses(asked)
         evidence = Evidence(self._archive, self._period)
         summary = (_row(*row[:4]) | {"refused": _REFUSED in row[4]} for row in authors)
         if not has_details:
             return self._finish(evidence, None, {"authors": summary})
-        lists = {"reads": self._read_rows(), "refusals": self._refusal_rows(), "authors": summary}
+        lists = {"reads": self._rows(self._reads), "refusals": self._rows(self._refusals), "authors": summary}
         return self._finish(evidence, self._ordered_changes(evidence), dict(lists))
 
-    def _add_access(self, line: Line) -> None:
+    def _add_accesses(self, lines: list[Line]) -> None:
         """A row's name is its key or prefix, and then a letter that says which it is."""
-        name = f"{line.key}\0k" if line.key is not None else f"{line.prefix}\0p" if line.prefix is not None else "\0-"
-        if line.action == _READ:
-            self._reads.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.delimiter or "")
-        elif line.action == _REFUSED:
-            self._refusals.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.route or "")
+        for line in lines:
+            key, prefix = line.key, line.prefix
+            name = key + "\0k" if key is not None else prefix + "\0p" if prefix is not None else "\0-"
+            if line.action == _READ:
+                self._reads.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.delimiter or "")
+            elif line.action == _REFUSED:
+                self._refusals.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.route or "")
 
-    def _read_rows(self) -> Iterator[Row]:
-        for name, first, last, addresses, marks in self._reads:
-            row = self._named_row(name, first, last, addresses, marks)
-            if len(marks) == 1 and (delimiter := marks.pop()) and delimiter != _MANY:
-                row["delimiter"] = delimiter
+    def _rows(self, tally: Tally) -> Iterator[Row]:
+        """A read's row has a ``delimiter`` only if all its lines have it."""
+        has_routes = tally is self._refusals
+        for name, first, last, addresses, marks in tally:
+            row: Row = {
+                "by": self._by,
+                "key": name[:-2] if name[-1] == "k" else None,
+                "prefix": name[:-2] if name[-1] == "p" else None,
+                "addresses": addresses,
+                "first": first or None,
+                "last": last or None,
+            }
+            if has_routes:
+                row["routes"] = _routes(marks)
+            if _MANY in marks:
+                row["many"] = True
+            elif not has_routes and "" not in marks and len(marks) == 1:
+                (row["delimiter"],) = marks
             yield row
-
-    def _refusal_rows(self) -> Iterator[Row]:
-        for name, first, last, addresses, marks in self._refusals:
-            yield self._named_row(name, first, last, addresses, marks) | {"routes": _routes(marks)}
-
-    def _named_row(self, name: str, first: str, last: str, addresses: list[str], marks: set[str]) -> Row:
-        row: Row = {
-            "by": self._by,
-            "key": name[:-2] if name[-1] == "k" else None,
-            "prefix": name[:-2] if name[-1] == "p" else None,
-            "addresses": addresses,
-            "first": first or None,
-            "last": last or None,
-        }
-        if _MANY in marks:
-            row["many"] = True
-        return row
 
 
 class _KeyInquiry(_Inquiry):
@@ -278,8 +278,15 @@ class _KeyInquiry(_Inquiry):
 
 
 def _add_authors(authors: Tally, lines: list[Line]) -> None:
-    for line in lines:
-        authors.add(line.by or "", line.time or ALWAYS, line.address, _REFUSED if line.action == _REFUSED else "")
+    """Of the lines that differ only in their times, the first and the last suffice."""
+    times = defaultdict(list)
+    for source, line in zip(map(attrgetter("by", "address", "action"), lines), lines, strict=True):
+        times[source].append(line.time or ALWAYS)
+    for (by, address, action), found in times.items():
+        mark = _REFUSED if action == _REFUSED else ""
+        authors.add(by or "", max(found), address, mark)
+        if len(found) > 1:
+            authors.add(by or "", min(filter(None, found), default=ALWAYS), address, mark)
 
 
 def _row(by: str, first: str, last: str, addresses: list[str]) -> Row:

@@ -71,9 +71,24 @@ class Stretch:
         return max(self.began, self.last.time or ALWAYS)
 
     @property
+    def previous(self) -> str | None:
+        return None if self.start is None else self.start.previous
+
+    @property
     def is_unchained(self) -> bool:
         """Whether the stretch does not say which line came before it."""
-        return not self.follows_damage and (self.start is None or self.start.previous is None)
+        return not self.follows_damage and self.previous is None
+
+    @property
+    def revision_before(self) -> int | None:
+        """That of the line before ``start``, unless the stretch goes back, or begins a cluster."""
+        if self.start is None or self.start.revision is None or self.previous is None:
+            return None
+        return self.start.revision if self._first_revision >= max(2, self.start.revision) else None
+
+    @property
+    def _first_revision(self) -> int:
+        return self.first.gap_from if isinstance(self.first.gap_from, int) else self.first.revision or 0
 
     def add(self, lines: list[Line]) -> None:
         """Take a ``gap``, or other lines that are no ``start``."""
@@ -90,7 +105,7 @@ class Stretch:
         """Most revisions have no line, so only ``start`` and ``gap`` tell what a stretch covers."""
         first = lines[0]
         if not self.spans:
-            self.spans.append(Span(self._lowest_revision(first, first.revision or 0), 0, self.began))
+            self.spans.append(Span(self._lowest_revision(), 0, self.began))
         span = self.spans[-1]
         if first.action == GAP and isinstance(first.gap_from, int):
             span.high = max(span.high, first.gap_from - 1)
@@ -108,13 +123,11 @@ class Stretch:
             span.revisions.append(entry[0])
             span.times.append(time_ms)
 
-    def _lowest_revision(self, line: Line, revision: int) -> int:
+    def _lowest_revision(self) -> int:
         """A revision can have many lines, and the earlier ones may be in the part before."""
-        lowest = line.gap_from if isinstance(line.gap_from, int) else revision
         if self.follows_damage:
-            return lowest + 1
-        before = self.start.revision if self.start is not None and self.start.previous else None
-        return lowest if before is None or lowest < before else before + 1
+            return self._first_revision + 1
+        return self._first_revision if self.revision_before is None else self.revision_before + 1
 
 
 class Batch(NamedTuple):

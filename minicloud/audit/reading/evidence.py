@@ -92,8 +92,7 @@ class Evidence:
             events[line.member or "", stretch.cluster].add((line.time or ALWAYS, line.action != "member_remove"))
         for cluster, history in self.histories.items():
             # A recovery leaves one member, without a line for the others.
-            in_order = sorted(history.stretches, key=lambda stretch: stretch.began, reverse=True)
-            for survivor in {each.cluster_id: each for each in in_order if each.cluster_id != cluster}.values():
+            for survivor in _survivors(history.stretches):
                 for node in {node for node, other in events if other == cluster} - {survivor.node}:
                     events[node, cluster].add((survivor.began, False))
         for (node, cluster), changes in events.items():
@@ -147,6 +146,15 @@ class Evidence:
                 yield f"The files of the member {member.node} end at {last}, over a day before those of others."
 
 
+def _survivors(stretches: list[Stretch]) -> list[Stretch]:
+    """Return the first stretch after each recovery that the files show."""
+    firsts: dict[str, Stretch] = {}
+    for stretch in sorted(stretches, key=lambda stretch: stretch.began):
+        if stretch.start is not None:
+            firsts.setdefault(stretch.cluster_id, stretch)
+    return list(firsts.values())[1:]
+
+
 def _lives(node: str, stretches: list[Stretch]) -> Iterator[Life]:
     """``stretches`` is ordered by time."""
     borders = []
@@ -183,8 +191,7 @@ def _lost_reads(stretches: list[Stretch]) -> Iterator[tuple[str, str]]:
             since, until = sorted((str(gap.gap_from or ALWAYS), str(gap.gap_to or FOREVER)))
             yield since, until
         earlier = bisect_left(beginnings, stretch.began)
-        previous = stretch.start and stretch.start.previous
-        if previous and previous not in ends:
+        if stretch.previous and stretch.previous not in ends:
             # If the clock has gone back, the order of the times says nothing.
             yield reached[earlier] if reached[earlier] <= stretch.began else ALWAYS, stretch.began or FOREVER
         if stretch.follows_damage and reached[earlier] < stretch.began:
@@ -208,7 +215,7 @@ def _put_back_before(stretches: list[Stretch]) -> Iterator[str]:
             longest[stretch.head] = max(longest[stretch.head], stretch.count)
     continued = {each.end for each in stretches if not each.follows_damage and each.count < longest[each.head]}
     for stretch in {stretch.head: stretch for stretch in stretches if stretch.start is not None}.values():
-        if previous := stretch.start and stretch.start.previous:
+        if previous := stretch.previous:
             if previous in continued:
                 yield stretch.began
             continued.add(previous)

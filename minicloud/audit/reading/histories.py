@@ -84,10 +84,11 @@ class History:
             revision, time_ms = _parts(older)
             if any(each.undoes(revision, time_ms) for each in rollbacks):
                 continue
-            # A power loss can take lines from the middle of a file. Then another file has both.
-            if any(_has(span, older) and _has(span, newer) for span in self._spans):
-                continue
             first = min(revision, _parts(newer)[0])
+            # A power loss can take lines from the middle of a file. Then another file has them.
+            following = max(older, newer)
+            if first < _parts(following)[0] and any(_revision_before(span, following) >= first for span in self._spans):
+                continue
             later = map(_parts, self._entries[self._index_of(first) :])
             undone = (each for each in later if time_ms <= each[1] < newer_ms)
             last, after_ms = max(undone, key=lambda each: each[::-1])
@@ -164,9 +165,8 @@ class History:
             by_node[stretch.node].append(stretch)
         for stretches in by_node.values():
             ends = {stretch.end for stretch in stretches}
-            starts = [stretch.start for stretch in stretches if stretch.start is not None]
             # The last line of each of these revisions is in a file that we lack.
-            unfinished = {start.revision for start in starts if start.previous and start.previous not in ends}
+            unfinished = {stretch.revision_before for stretch in stretches if stretch.previous not in ends}
             reached = 0
             for stretch in sorted((each for each in stretches if each.spans), key=lambda each: each.spans[0].low):
                 yield from _covers_of(stretch, reached, unfinished)
@@ -197,10 +197,12 @@ def _time_of(entry: int) -> str:
     return time_text(entry & _TIME_MASK) or ALWAYS
 
 
-def _has(span: Span, entry: int) -> bool:
+def _revision_before(span: Span, entry: int) -> int:
+    """Return 0 unless the span has the entry, and an earlier one."""
     revision, time_ms = _parts(entry)
     index = bisect_left(span.revisions, revision)
-    return index < len(span.revisions) and (span.revisions[index], span.times[index]) == (revision, time_ms)
+    has_both = 0 < index < len(span.revisions) and (span.revisions[index], span.times[index]) == (revision, time_ms)
+    return span.revisions[index - 1] if has_both else 0
 
 
 def histories_of(archive: Archive) -> dict[str, History]:

@@ -21,13 +21,14 @@ HOUR_MS = 3600 * 1000  # A line of ``access.jsonl`` stands for the requests of t
 CUT = "…"  # Ends a name of which a line shows only the beginning.
 
 Revision = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Time = Annotated[str, Meta(pattern="T.*Z$")]  # With another zone, it would sort wrongly.
 
 
 class Line(Struct, gc=False, rename={"gap_from": "from", "gap_to": "to"}):
     """The fields that an answer depends on. ``docs/audit.md`` explains them."""
 
     action: str
-    time: str | None
+    time: Time | None
     by: str | None = None
     revision: Revision | None = None
     key: str | None = None

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-import pickle
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
-from itertools import chain
+from itertools import chain, starmap
 from tempfile import TemporaryFile
 from typing import IO, Any
 
+from msgspec import msgpack
+
 MAX_HELD_ROWS = 50_000  # In memory, for each list. A row takes about 500 bytes.
 BATCH_ROWS = 1000  # While sorted files are merged, that many rows of each are in memory.
+
+_decode = msgpack.Decoder(list[tuple[Any, ...]]).decode
 
 
 class SortedRows:
@@ -21,7 +24,7 @@ class SortedRows:
         self._cleanup = cleanup
         self._held: list[tuple[Any, ...]] = []
         self._file: IO[bytes] | None = None
-        self._runs: list[list[int]] = []  # The offsets of the batches of each sorted run.
+        self._runs: list[list[tuple[int, int]]] = []  # The offset and size of each batch of each sorted run.
         self._last: tuple[Any, ...] = ()  # of the last run
 
     def extend(self, rows: Iterable[tuple[Any, ...]]) -> None:
@@ -37,8 +40,8 @@ class SortedRows:
         if not self._runs or held[0] < self._last:  # Files are mostly in order, and fewer runs merge faster.
             self._runs.append([])
         for begin in range(0, len(held), BATCH_ROWS):
-            self._runs[-1].append(self._file.tell())
-            pickle.dump(held[begin : begin + BATCH_ROWS], self._file)
+            offset = self._file.tell()
+            self._runs[-1].append((offset, self._file.write(msgpack.encode(held[begin : begin + BATCH_ROWS]))))
         self._last = held[-1]
         held.clear()
 
@@ -52,7 +55,7 @@ class SortedRows:
 
     def _merged(self) -> Iterator[list[tuple[Any, ...]]]:
         """Take what is certain to come next from each run, and sort that. A heap is slower."""
-        runs = [map(self._batch_at, run) for run in self._runs]
+        runs = [starmap(self._batch_at, run) for run in self._runs]
         heads = {run: next(run) for run in runs}
         while heads:
             limit = min(head[-1] for head in heads.values())
@@ -66,11 +69,10 @@ class SortedRows:
             merged.sort()
             yield merged
 
-    def _batch_at(self, offset: int) -> list[tuple[Any, ...]]:
+    def _batch_at(self, offset: int, size: int) -> list[tuple[Any, ...]]:
         assert self._file is not None
         self._file.seek(offset)
-        batch: list[tuple[Any, ...]] = pickle.load(self._file)
-        return batch
+        return _decode(self._file.read(size))
 
 
 class Tally:

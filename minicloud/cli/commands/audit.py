@@ -74,7 +74,7 @@ def audit(
     if period.since >= period.until:
         raise click.UsageError("--since must be before --until")
     was_collecting = gc.isenabled()
-    gc.disable()  # The rows have no cycles, and looking for some would take a third of the time.
+    gc.disable()  # The rows have no cycles, and looking for some among a million is slow.
     try:
         return _write_answer(folders, Question(key, by, period), ctl.options.output)
     finally:

@@ -506,6 +506,13 @@ def test_a_recovery_ends_the_other_members_but_no_token(cluster, ask, archive):
     assert not has_note(answer, "several clusters")
 
 
+def test_a_recovery_before_the_files_ends_no_member(archive, ask):
+    cluster = ClusterFiles(archive, cluster="c1.recovered")
+    cluster.put(9, KEY)
+    shutil.rmtree(archive / "n3")
+    assert ask(since=5)["missing"] == ["There are no files of the member n3."]
+
+
 def test_a_copy_that_has_stopped_gets_a_note(cluster, ask):
     cluster.up.pop()
     cluster.put(DAY, KEY)
@@ -581,11 +588,14 @@ def test_undone_changes_do_not_fill_a_hole_in_the_new_ones(lone, ask):
 
 
 def test_a_line_that_a_power_loss_took_from_one_file_is_no_second_history(cluster, ask):
-    for minute in (1, 2, 3):
+    cluster.put(1, KEY)
+    for node in cluster.nodes[1:]:
+        node.restart()
+    for minute in (2, 3):
         cluster.put(minute, KEY)
     file = cluster.nodes[0].file("changes")
     lines = file.read_bytes().splitlines(keepends=True)
-    file.write_bytes(b"".join([*lines[:-2], lines[-1]]))
+    file.write_bytes(b"".join([*lines[:-3], lines[-1]]))
     answer = ask(key=KEY)
     assert len(answer["changes"]) == 3 and not has_note(answer, "used twice")
 
@@ -607,7 +617,21 @@ def test_several_clusters_keep_their_own_tokens(cluster, ask, archive, takes_its
     assert has_note(answer, "several clusters: c1, c2") and answer["missing"] == []
 
 
+def test_a_rebuilt_cluster_goes_on_in_the_old_one_s_files(lone, ask):
+    (node,) = lone.nodes
+    last = lone.put(1, KEY)
+    node.cluster, lone.revision = "c2", -2
+    node.restart()
+    lone.change(10, "(cluster)", "member_add", member="n1")
+    assert lone.put(11, KEY) == last
+    answer = ask(key=KEY)
+    assert (column(answer["changes"], "time"), answer["missing"]) == ([at(1), at(11)], [])
+
+
 # Damaged files
+
+
+OTHER_ZONE = b'{"revision":13,"time":"2023-11-14T01:02:00.000+01:00","action":"put"}'
 
 
 def damage(file, number, junk=b"\0\0\xff"):
@@ -616,7 +640,9 @@ def damage(file, number, junk=b"\0\0\xff"):
     file.write_bytes(b"\n".join(lines))
 
 
-@pytest.mark.parametrize("junk", [b"\0\0\xff", b'{"revision":', b"[" * 5000, b'{"time":null,"action":"put"}'], ids=len)
+@pytest.mark.parametrize(
+    "junk", [b"\0\0\xff", b'{"revision":', b"[" * 5000, b'{"time":null,"action":"put"}', OTHER_ZONE], ids=len
+)
 def test_a_damaged_change_is_missing_only_if_no_other_node_has_it(cluster, ask, junk):
     for minute in (1, 2, 3):
         cluster.put(minute, KEY)
