@@ -19,7 +19,7 @@ pytestmark = pytest.mark.takes_turns
 BREAK_NETWORK = """{
     const {fetch} = window;
     window.fetch = async (path, options) => {
-        if (path === "watch" || path.includes("rollout")) return fetch(path, options);
+        if (path.startsWith("watch?") || path.includes("rollout")) return fetch(path, options);
         if (window.refusal) {
             return Response.json({code: refusal, detail: "Refused."}, {status: refusal === "unauthorized" ? 401 : 400});
         }

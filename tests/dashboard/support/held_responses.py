@@ -22,7 +22,7 @@ INTERCEPT = """(() => {
     requests.searched = [];
     const afterNextFrame = (act) => setTimeout(() => requestAnimationFrame(() => setTimeout(act)));
     window.fetch = async (address, options) => {
-        if (String(address) === "watch") return real(address, options); // This response has no end.
+        if (String(address).startsWith("watch?")) return real(address, options); // This response has no end.
         if (String(address).includes("contains=%2Flock%2F")) return real(address, options); // for the header
         const path = new URL(address, document.baseURI).href.slice(location.origin.length);
         const method = options?.method ?? "GET";
