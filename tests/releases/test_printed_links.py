@@ -8,9 +8,12 @@ from tests.support.doc_links import links_in
 
 pytestmark = pytest.mark.thorough
 
+NEVER_PRINTED = {"docs/design.md"}
+"""Only the package's docstring names this file, as a path in that release's own repository."""
+
 
 def test_every_link_of_the_last_release_still_leads_to_its_section(source_of):
-    links = links_in(source_of(LAST_RELEASE))
+    links = links_in(source_of(LAST_RELEASE)) - NEVER_PRINTED
     assert "docs/operations.md#verdicts" in links
     served = {"docs/README.md", *document.GUIDES}
     served |= {f"{guide}#{anchor}" for guide in document.GUIDES for anchor in document.anchors(guide)}
