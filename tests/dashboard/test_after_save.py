@@ -412,6 +412,7 @@ async def test_the_readers_are_those_of_the_moment_of_the_save(node: Node, brows
     await confirm(page, node, revision, "cde", "<b>shop")
     stops = ["none", "<b>shop: 2 of 3 instances stopped in good order."]
     await until_remarks(page, stops, applied(revision, 3, "<b>shop"))
+    assert await level_of(page, "key-services") == "ok"
 
     await skip_time(page, RECORD_TTL_S)
     send(node, "DELETE", f"/kv/{record_key('<b>shop', 'c')}")  # By now, it may have expired.
