@@ -1,5 +1,6 @@
 """A cluster of the last release is upgraded node by node, and goes back. Older ones need a stop. Real processes."""
 
+import json
 import os
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from tests.releases.served import cluster_of
 from tests.releases.sources import LAST_RELEASE
 from tests.releases.writing import ADMIN_TOKEN
 from tests.support.cluster import NAMES, TIMEOUT_S, wait_for
+from tests.support.issuers import AUDIENCE, SUBJECT, MockIssuer
 from tests.support.verdicts import expect_verdict, status
 from tests.support.writers import assert_nothing_lost, load_on
 
@@ -128,8 +130,11 @@ def test_an_upgrade_node_by_node_and_back_loses_no_write_and_no_version(old, tmp
         assert_no_node_was_rebuilt(cluster)
 
 
-def test_tokens_work_during_an_upgrade_and_administrators_after_it(old, tmp_path, tmp_path_factory):
+def test_tokens_work_during_an_upgrade_and_jwts_after_it(old, tmp_path, tmp_path_factory):
     guarded = {"AUTH_TOKEN": ADMIN_TOKEN, "MINICLOUD_AUTH_READS": "true"}
+    issuer, keys_file = MockIssuer(), tmp_path / "keys.json"
+    keys_file.write_bytes(issuer.jwks())
+    issuers = json.dumps([{"issuer": issuer.url, "audience": AUDIENCE, "keys_file": str(keys_file)}])
     with cluster_of(tmp_path, **old, **guarded) as cluster:
 
         def client(*names, token=ADMIN_TOKEN):
@@ -137,10 +142,10 @@ def test_tokens_work_during_an_upgrade_and_administrators_after_it(old, tmp_path
 
         def upgrade(name):
             cluster.members[name].kill()
-            cluster.members[name].start(**guarded).wait_ready()
+            cluster.members[name].start(**guarded, MINICLOUD_JWT_ISSUERS=issuers).wait_ready()
 
         with client(*NAMES) as kv:
-            kv.create_token("shop", prefixes="shop/", note="a node of the last release ignores this")
+            kv.create_token("shop", prefixes="shop/")
             upgrade("node1")
             upgrade("node2")
             for leader in ("node3", "node1"):
@@ -149,13 +154,13 @@ def test_tokens_work_during_an_upgrade_and_administrators_after_it(old, tmp_path
                 secret = kv.rotate_token("shop", grace="1h", note="on schedule").secret
                 for name in NAMES:
                     with client(name) as one, pytest.raises(ClientError, match="node3 runs an older version"):
-                        one.create_token("ann", admin=True)
+                        one.create_token("ci", issuer=issuer.url, subject=SUBJECT)
 
             upgrade("node3")
-            with client(*NAMES, token=wait_for(lambda: new_administrator(kv), "the format is raised")) as ann:
-                assert [each.name for each in ann.tokens(can_write="node1/")] == ["ann", "shop"]
-            with client(*NAMES, token=secret) as app:
-                app.put("node3/a", "1")
+            wait_for(lambda: new_jwt_token(kv, issuer), "the format is raised")
+            for token in (secret, issuer.jwt()):
+                with client(*NAMES, token=token) as app:
+                    app.put("node3/a", "1")
             backup = BytesIO(b"".join(kv.backup()))
 
     with cluster_of(tmp_path_factory.mktemp("old"), **old, **guarded) as cluster, client(*NAMES) as kv:
@@ -165,10 +170,10 @@ def test_tokens_work_during_an_upgrade_and_administrators_after_it(old, tmp_path
         assert kv.restore(backup, keys_only=True).restored == 1
 
 
-def new_administrator(kv):
-    """Return the secret of a new token, or None while the cluster refuses to create it."""
+def new_jwt_token(kv, issuer):
+    """Return a new token, or None while the cluster refuses to create it."""
     try:
-        return kv.create_token("ann", admin=True).secret
+        return kv.create_token("ci", issuer=issuer.url, subject=SUBJECT)
     except ErrorResponse as error:
         assert error.problem.code == "upgrade_needed"
         return None

@@ -8,7 +8,8 @@ def test_each_caller_learns_its_own_rights(node):
     world = RealWorld(new_cluster(), auth_token=TOKEN)
     app = new_token(world, "app", read_only=True, prefixes=["app/"])
     rights = {"role": "application", "name": "app", "read_only": True, "prefixes": ["app/"], "owner": "app"}
-    assert world.ask("GET", "/rights", app, node=node).json == rights | {"read_prefixes": [], "backup": False}
+    rights |= {"read_prefixes": [], "backup": False, "issuer": None, "subject": None}
+    assert world.ask("GET", "/rights", app, node=node).json == rights
     mixed = world.ask("GET", "/rights", new_token(world, "m", prefixes=["a/"], read_prefixes=["b/"]), node=node).json
     assert (mixed["prefixes"], mixed["read_prefixes"]) == (["a/"], ["b/"])
     assert world.ask("GET", "/rights", BEARER, node=node).json["role"] == "admin"
