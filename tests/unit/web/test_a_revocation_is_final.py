@@ -164,8 +164,8 @@ def in_the_previous_term(scene, removal):
     isolate(world.cluster, world.id_of("leader"))
     scene.hold_commits()
     successors = [world.node("follower"), world.node("other")]
-    world.cluster.until(lambda: any(each.raft.lead for each in successors), ELECTION_S)
-    return next(each.node_id for each in successors if each.raft.lead)
+    world.cluster.until(lambda: any(each._driver.raft.lead for each in successors), ELECTION_S)
+    return next(each.node_id for each in successors if each._driver.raft.lead)
 
 
 @pytest.mark.thorough(but_first=1)
