@@ -9,7 +9,7 @@ The folder::
 
     changes.jsonl, access.jsonl           the newest lines, of at most one day
     changes-<time>-<random>.jsonl, ...    older lines, in *pieces*
-    last-changes, last-access             the last line's checksum, at a rotation or a stop
+    last-changes, last-access             the checksum of each file's last line
     position                              the last log entry whose lines are synced
     audit.lock                            locked while a process writes here
 

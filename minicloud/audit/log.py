@@ -196,19 +196,13 @@ class AuditLog:
     def _open_folder(self) -> None:
         if self._folder_lock is not None and self._files.exists(LOCK_FILE):
             return
-        self._unlock()  # Somebody may have moved or deleted the folder.
+        self.close()  # Somebody may have moved or deleted the folder.
         self._files.make_dir("")
         self._folder_lock = self._files.lock(LOCK_FILE)
         if self._folder_lock is None:
             raise OSError(errno.EBUSY, "the folder is in use; each audit_dir must be a folder of its own")
 
     def close(self) -> None:
-        if self._folder_lock is not None:
-            for queue in (self._changes, self._accesses):
-                queue.file.save_last_line()
-        self._unlock()
-
-    def _unlock(self) -> None:
         if self._folder_lock is not None:
             self._folder_lock.release()
             self._folder_lock = None

@@ -105,8 +105,9 @@ class RotatedFile:
             self._origin = origin
             self._last = _LastLine.of(bytes(lines[lines.rfind(b"\n", 0, end - 1) + 1 : end]))
             del lines[:end]
+        self._save_last_line()
 
-    def save_last_line(self) -> None:
+    def _save_last_line(self) -> None:
         """Keep what the next process's ``start`` needs, in case a shipper takes the lines away.
 
         If that fails, the next process looks into the newest piece instead.
@@ -198,7 +199,7 @@ class RotatedFile:
     def _rotate(self, size: int) -> None:
         """Leave an empty file, without a ``start``, so that an idle day adds no piece."""
         pieces = self._pieces()
-        self.save_last_line()
+        self._save_last_line()
         self._drop_oldest(list(pieces), keep_bytes=self._max_bytes - self._piece_bytes - size)
         # The names keep their order, even if the clock goes back.
         now = int(time.strftime("%Y%m%d%H%M%S", time.gmtime(self._wall_s())))

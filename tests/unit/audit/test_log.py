@@ -343,16 +343,19 @@ def test_each_piece_of_a_long_batch_has_its_start():
     check_starts(files)
 
 
-@pytest.mark.parametrize("end", ["none", "stop", "crash after a rotation"])
+@pytest.mark.parametrize("end", ["none", "stop", "crash", "crash after a rotation"])
 def test_a_start_names_the_line_before_it_although_a_shipper_has_taken_that(end):
     """Otherwise, a reader could not tell that the taken file is missing in its archive."""
     files, calendar = MemoryFiles(), Calendar()
+    earlier = open_log(files, wall_s=calendar)
+    write(earlier, [6])
+    earlier.close()
     log = open_log(files, wall_s=calendar)
     write(log, [7])
     last = files.content("changes.jsonl").splitlines()[-1]
     if end == "stop":
         log.close()
-    elif end != "none":
+    elif end == "crash after a rotation":
         calendar.day = 1
         log.write_queued()
     for name in names_in(files):
