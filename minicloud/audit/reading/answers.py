@@ -293,5 +293,5 @@ def _row(by: str, first: str, last: str, addresses: list[str]) -> Row:
     return {"by": by or None, "addresses": addresses, "first": first or None, "last": last or None}
 
 
-def _routes(marks: set[str]) -> list[str]:
-    return sorted(marks - {"", _MANY})
+def _routes(marks: Iterable[str]) -> list[str]:
+    return sorted(mark for mark in marks if mark not in ("", _MANY))

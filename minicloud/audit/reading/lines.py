@@ -21,7 +21,7 @@ HOUR_MS = 3600 * 1000  # A line of ``access.jsonl`` stands for the requests of t
 CUT = "…"  # Ends a name of which a line shows only the beginning.
 
 Revision = Annotated[int, Meta(ge=0, le=2**63 - 1)]
-Time = Annotated[str, Meta(pattern="T.*Z$")]  # With another zone, it would sort wrongly.
+Time = Annotated[str, Meta(max_length=24)]  # A longer one has another zone, and would sort wrongly.
 
 
 class Line(Struct, gc=False, rename={"gap_from": "from", "gap_to": "to"}):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack
 from itertools import chain, starmap
 from tempfile import TemporaryFile
@@ -56,15 +56,15 @@ class SortedRows:
     def _merged(self) -> Iterator[list[tuple[Any, ...]]]:
         """Take what is certain to come next from each run, and sort that. A heap is slower."""
         runs = [starmap(self._batch_at, run) for run in self._runs]
-        heads = {run: next(run) for run in runs}
+        heads = {run: (next(run), 0) for run in runs}  # A batch, and how much of it was taken.
         while heads:
-            limit = min(head[-1] for head in heads.values())
+            limit = min(batch[-1] for batch, _ in heads.values())
             merged = []
-            for run, head in list(heads.items()):
-                end = bisect_right(head, limit)
-                merged += head[:end]
-                heads[run] = head[end:] or next(run, [])
-                if not heads[run]:
+            for run, (batch, begin) in list(heads.items()):
+                end = bisect_right(batch, limit, begin)
+                merged += batch[begin:end]
+                heads[run] = (batch, end) if end < len(batch) else (next(run, []), 0)
+                if not heads[run][0]:
                     del heads[run]
             merged.sort()
             yield merged
@@ -105,7 +105,7 @@ class Tally:
         self._rows.extend(rows)
         self._held.clear()
 
-    def __iter__(self) -> Iterator[tuple[str, str, str, list[str], set[str]]]:
+    def __iter__(self) -> Iterator[tuple[str, str, str, list[str], Collection[str]]]:
         """Yield the name, both times, the addresses and the marks. An unknown time is empty."""
         self._hand_over()
         rows = iter(self._rows)
@@ -114,7 +114,7 @@ class Tally:
             name, first, last, address, mark = row
             row = next(rows, None)
             if row is None or row[0] != name:
-                yield name, first, last, [address] if address else [], {mark}
+                yield name, first, last, [address] if address else [], (mark,)
                 continue
             addresses, marks = {address}, {mark}
             while row is not None and row[0] == name:
