@@ -32,7 +32,7 @@ LISTED_PREFIX = f"{PREFIX}listed/"
 LISTED_KEYS = [f"{LISTED_PREFIX}{number:04}" for number in range(1000)]
 """The keys of a listing. Each has VALUE."""
 
-WARM_UP = "1s"
+WARM_UP_S = 1
 """How long several clients with TLS work before their requests count. Their handshakes would be a large part of a short load.
 
 h2load hangs if a handshake outlasts the whole load, which happens only on a very busy machine."""
@@ -99,12 +99,21 @@ def wrk(
     ``in_series``: whether each request has a new Idempotency-Key like those of our clients. Only for one node and one key.
     """
     ports = ports[:connections]
-    options = [f"-t{len(ports)}", f"-c{connections}", f"-d{seconds}s", "--timeout", "30s", "-s", str(SCRIPT)]
+    warm_up_s = WARM_UP_S if scheme == "https" and connections > 1 else 0
+    options = [
+        f"-t{len(ports)}",
+        f"-c{connections}",
+        f"-d{warm_up_s + seconds}s",
+        "--timeout",
+        "30s",
+        "-s",
+        str(SCRIPT),
+    ]
     if token:
         options += ["-H", f"Authorization: Bearer {token}"]
     if in_series:
         options += ["-H", f"Idempotency-Key: minicloud:{secrets.token_hex(14)}SERIES"]
-    arguments = [method, path, *map(str, (first_key, keys, after, *ports))]
+    arguments = [method, path, *map(str, (first_key, keys, after, warm_up_s, *ports))]
     command = [program("wrk", "Debian's wrk"), *options, f"{scheme}://127.0.0.1:{ports[0]}", "--", *arguments]
     return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=LoadResult)
 
@@ -137,7 +146,7 @@ def https_load(
     value: bytes = VALUE,
     curve: str = "",
 ) -> LoadResult:
-    """Repeat a PUT or a GET over TLS, with h2load: wrk cannot leave out the time for its handshakes.
+    """Repeat a PUT or a GET over TLS, with h2load.
 
     If ``requests`` is given, make that many instead, and count all of them.
     With a ``curve``, each request has a new connection, whose key exchange uses that curve.
@@ -168,7 +177,7 @@ def _h2load(
     else:
         command.append(f"-D{seconds}")
         if url.startswith("https:") and connections > 1:
-            command.append(f"--warm-up-time={WARM_UP}")
+            command.append(f"--warm-up-time={WARM_UP_S}s")
     began = time.monotonic()
     printed = _run(seconds, [*command, url])
     counts = re.search(r"(\d+) succeeded, (\d+) failed.* (\d+) 3xx.*\((\d+)\) data", printed, re.DOTALL)

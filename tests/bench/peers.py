@@ -270,6 +270,8 @@ class Consul:
         port = self.follower() if on_follower else self.leader()
         if self.https is None:
             return load_as_consul(method, port, clients, seconds)
+        if method == "PUT":
+            return wrk("CHANGE", [port], clients, seconds, path=_consul_path(method), token=self.token, scheme="https")
         return https_load(method, port, _consul_path(method) % KEY, self.token, clients, seconds)
 
     def load_with_values(self, values: Sequence[bytes], seconds: int) -> LoadResult:

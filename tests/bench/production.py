@@ -33,9 +33,6 @@ history would keep no versions, and have less work than in real use.
 
 AUDITED_KEYS = 100_000
 
-HANDSHAKES_S = 2
-"""How much longer the loads of ``audit`` last. Only wrk can vary keys and values, and it counts its handshakes, too."""
-
 
 @frozen
 class CountedLoad:
@@ -131,13 +128,12 @@ def measure_large_values(run: BenchmarkRun) -> None:
 def measure_audit(run: BenchmarkRun) -> None:
     """PUT and GET with TLS and a token, with audit_dir and without, on one key and on 100,000"""
     most_keys = min(run.keys, AUDITED_KEYS)
-    seconds = run.seconds + HANDSHAKES_S
     made = Counter[str]()
 
     def load(system: Minicloud, method: str, keys: int) -> LoadResult:
         """Continue with the next key and value, because the audit log leaves out repeats."""
         port, after = system.leader(), made[system.name]
-        result = wrk(method, [port], CLIENTS, seconds, token=system.token, keys=keys, after=after, scheme="https")
+        result = wrk(method, [port], CLIENTS, run.seconds, token=system.token, keys=keys, after=after, scheme="https")
         made[system.name] += result.succeeded + CLIENTS
         return result
 

@@ -67,8 +67,13 @@ class Minicloud:
         return self.cluster.members[self.cluster.others(self.cluster.leader())[0]].http_port
 
     def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> LoadResult:
-        """Load the leader, or a follower, with PUTs or linearizable GETs."""
+        """Load the leader, or a follower, with PUTs or linearizable GETs.
+
+        With TLS, each PUT has a new value, because the audit log leaves out repeats.
+        """
         port = self.follower() if on_follower else self.leader()
+        if self.token and method == "PUT":
+            return wrk("CHANGE", [port], clients, seconds, token=self.token, scheme="https")
         if self.token:
             return https_load(method, port, f"/kv/{KEY}", self.token, clients, seconds)
         if shutil.which("wrk") is None:

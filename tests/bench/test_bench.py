@@ -15,7 +15,7 @@ from tests.bench import idle
 from tests.bench.load import KEY, PREFIX, VALUE, LoadResult, https_load, wrk
 from tests.bench.peers import etcd_in
 from tests.bench.run import BenchmarkRun
-from tests.support.cluster import Cluster, cluster_in
+from tests.support.cluster import Cluster, cluster_in, wait_for
 
 
 def needs(*programs: str) -> pytest.MarkDecorator:
@@ -91,6 +91,21 @@ def test_each_write_of_the_audited_load_changes_its_key(tmp_path: Path, has_audi
         assert len(value) == len(VALUE)
         assert int(value[:20]) >= 1_000_000 + load.succeeded - 1
         assert len(list(tmp_path.rglob("audit.lock"))) == (3 if has_audit_log else 0)
+
+
+@pytest.mark.thorough
+@needs("wrk")
+def test_each_counted_write_with_tls_has_a_line_in_the_audit_log_and_the_warm_up_does_not_count(tmp_path: Path) -> None:
+    with BenchmarkRun(tmp_path).as_in_production() as system:
+        load = system.load("PUT", 2, 2)
+        assert load.succeeded > load.failed == 0
+        version = system.leading_node.json(f"/kv/{KEY}?format=json")["version"]
+        assert load.succeeded < version
+
+        def lines() -> int:
+            return sum(path.read_text("utf-8").count(KEY) for path in tmp_path.rglob("changes*.jsonl"))
+
+        wait_for(lambda: lines() >= len(system.cluster.up) * version, "each node has logged each write")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="The clock of another process is read as on Linux.")
