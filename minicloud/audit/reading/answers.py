@@ -25,7 +25,7 @@ Row = dict[str, Any]
 _READ = "read"
 _REFUSED = "refused"
 _GIVES_VALUE = ("put", "restore")
-_MANY = "\0many"  # The mark of such a line. Other lines are marked with their delimiter or their route.
+_MANY = "\1many"  # The mark of such a line. Other lines are marked with their delimiter or their route.
 
 
 class Question(NamedTuple):
@@ -167,14 +167,10 @@ class _AuthorInquiry(_Inquiry):
         return self._finish(evidence, self._ordered_changes(evidence), dict(lists))
 
     def _add_accesses(self, lines: list[Line]) -> None:
-        """A row's name is its key or prefix, and then a letter that says which it is."""
-        for line in lines:
-            key, prefix = line.key, line.prefix
-            name = key + "\0k" if key is not None else prefix + "\0p" if prefix is not None else "\0-"
-            if line.action == _READ:
-                self._reads.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.delimiter or "")
-            elif line.action == _REFUSED:
-                self._refusals.add(name, line.time or ALWAYS, line.address, _MANY if line.many else line.route or "")
+        reads = [line for line in lines if line.action == _READ]
+        self._reads.extend(_named(reads, [line.delimiter for line in reads]))
+        refusals = [line for line in lines if line.action == _REFUSED]
+        self._refusals.extend(_named(refusals, [line.route for line in refusals]))
 
     def _rows(self, tally: Tally) -> Iterator[Row]:
         """A read's row has a ``delimiter`` only if all its lines have it."""
@@ -248,7 +244,7 @@ class _KeyInquiry(_Inquiry):
                     reader = self._readers[by] = Reader()
                 reader.add(line, key)
             elif line.action == _REFUSED:
-                self._refusals.add(by, line.time or ALWAYS, line.address, line.route or "")
+                self._refusals.extend([(by, line.time or ALWAYS, line.address or "", line.route or "")])
 
     def _read_rows(self, evidence: Evidence, changes: Iterable[tuple[Any, ...]]) -> Iterator[Row]:
         if not self._readers:
@@ -282,11 +278,24 @@ def _add_authors(authors: Tally, lines: list[Line]) -> None:
     times = defaultdict(list)
     for source, line in zip(map(attrgetter("by", "address", "action"), lines), lines, strict=True):
         times[source].append(line.time or ALWAYS)
-    for (by, address, action), found in times.items():
-        mark = _REFUSED if action == _REFUSED else ""
-        authors.add(by or "", max(found), address, mark)
-        if len(found) > 1:
-            authors.add(by or "", min(filter(None, found), default=ALWAYS), address, mark)
+    authors.extend(
+        (by or "", time, address or "", _REFUSED if action == _REFUSED else "")
+        for (by, address, action), found in times.items()
+        for time in (found if len(found) == 1 else (min(filter(None, found), default=ALWAYS), max(found)))
+    )
+
+
+def _named(lines: list[Line], marks: list[str | None]) -> list[tuple[str, str, str, str]]:
+    """A row's name is its key or prefix, and then a letter that says which it is."""
+    return [
+        (
+            line.key + "\0k" if line.key is not None else line.prefix + "\0p" if line.prefix is not None else "\0-",
+            line.time or ALWAYS,
+            line.address or "",
+            _MANY if line.many else mark or "",
+        )
+        for line, mark in zip(lines, marks, strict=True)
+    ]
 
 
 def _row(by: str, first: str, last: str, addresses: list[str]) -> Row:

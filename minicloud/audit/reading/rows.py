@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack
-from itertools import chain, starmap
+from itertools import chain, repeat, starmap
 from tempfile import TemporaryFile
+from types import GenericAlias
 from typing import IO, Any
 
 from msgspec import msgpack
@@ -14,20 +15,19 @@ from msgspec import msgpack
 MAX_HELD_ROWS = 50_000  # In memory, for each list. A row takes about 500 bytes.
 BATCH_ROWS = 1000  # While sorted files are merged, that many rows of each are in memory.
 
-_decode = msgpack.Decoder(list[tuple[Any, ...]]).decode
-
 
 class SortedRows:
-    """Takes tuples, and yields them in their order, as often as needed."""
+    """Takes tuples or texts, and yields them in their order, as often as needed."""
 
-    def __init__(self, cleanup: ExitStack) -> None:
+    def __init__(self, cleanup: ExitStack, kind: type = tuple) -> None:
         self._cleanup = cleanup
-        self._held: list[tuple[Any, ...]] = []
+        self._decode: Callable[[bytes], list[Any]] = msgpack.Decoder(GenericAlias(list, kind)).decode
+        self._held: list[Any] = []
         self._file: IO[bytes] | None = None
         self._runs: list[list[tuple[int, int]]] = []  # The offset and size of each batch of each sorted run.
-        self._last: tuple[Any, ...] = ()  # of the last run
+        self._last: Any = None  # of the last run
 
-    def extend(self, rows: Iterable[tuple[Any, ...]]) -> None:
+    def extend(self, rows: Iterable[Any]) -> None:
         self._held += rows
         if len(self._held) >= MAX_HELD_ROWS:
             self._write_held()
@@ -45,7 +45,7 @@ class SortedRows:
         self._last = held[-1]
         held.clear()
 
-    def __iter__(self) -> Iterator[tuple[Any, ...]]:
+    def __iter__(self) -> Iterator[Any]:
         if not self._runs:
             self._held.sort()
             return iter(self._held)
@@ -53,7 +53,7 @@ class SortedRows:
             self._write_held()
         return chain.from_iterable(self._merged())
 
-    def _merged(self) -> Iterator[list[tuple[Any, ...]]]:
+    def _merged(self) -> Iterator[list[Any]]:
         """Take what is certain to come next from each run, and sort that. A heap is slower."""
         runs = [starmap(self._batch_at, run) for run in self._runs]
         heads = {run: (next(run), 0) for run in runs}  # A batch, and how much of it was taken.
@@ -69,58 +69,37 @@ class SortedRows:
             merged.sort()
             yield merged
 
-    def _batch_at(self, offset: int, size: int) -> list[tuple[Any, ...]]:
+    def _batch_at(self, offset: int, size: int) -> list[Any]:
         assert self._file is not None
         self._file.seek(offset)
-        return _decode(self._file.read(size))
+        return self._decode(self._file.read(size))
 
 
 class Tally:
     """For each name: the times of its first and last line, and the addresses and marks of all."""
 
     def __init__(self, cleanup: ExitStack) -> None:
-        self._held: dict[str, list[Any]] = {}
-        self._rows = SortedRows(cleanup)
+        self._rows = SortedRows(cleanup, str)  # Texts sort several times as fast as tuples.
 
-    def add(self, name: str, time: str, address: str | None, mark: str = "") -> None:
-        row = self._held.get(name)
-        if row is None:
-            if len(self._held) >= MAX_HELD_ROWS:
-                self._hand_over()
-            self._held[name] = [time, time, address or "", mark, None]
-            return
-        if time > row[1]:
-            row[1] = time
-        if time and (time < row[0] or not row[0]):
-            row[0] = time
-        if (address or "") != row[2] or mark != row[3]:  # Most rows have one of each, and need no set.
-            if row[4] is None:
-                row[4] = set()
-            row[4].add((address or "", mark))
-
-    def _hand_over(self) -> None:
-        held = self._held.items()
-        rows = [(name, first, last, address, mark) for name, (first, last, address, mark, _) in held]
-        rows += [(name, row[0], row[1], *other) for name, row in held if row[4] for other in row[4]]
-        self._rows.extend(rows)
-        self._held.clear()
+    def extend(self, rows: Iterable[tuple[str, str, str, str]]) -> None:
+        """Take a name, a time, an address and a mark each. What is unknown is empty."""
+        self._rows.extend(map("\0".join, rows))
 
     def __iter__(self) -> Iterator[tuple[str, str, str, list[str], Collection[str]]]:
-        """Yield the name, both times, the addresses and the marks. An unknown time is empty."""
-        self._hand_over()
-        rows = iter(self._rows)
+        """Yield the name, both times, the addresses and the marks."""
+        rows = map(str.rsplit, self._rows, repeat("\0"), repeat(3))
         row = next(rows, None)
         while row is not None:
-            name, first, last, address, mark = row
+            name, first, address, mark = row
             row = next(rows, None)
             if row is None or row[0] != name:
-                yield name, first, last, [address] if address else [], (mark,)
+                yield name, first, first, [address] if address else [], (mark,)
                 continue
-            addresses, marks = {address}, {mark}
+            addresses, marks, last = {address}, {mark}, first
             while row is not None and row[0] == name:
-                first, last = first or row[1], max(last, row[2])
-                addresses.add(row[3])
-                marks.add(row[4])
+                first, last = first or row[1], row[1]
+                addresses.add(row[2])
+                marks.add(row[3])
                 row = next(rows, None)
             addresses.discard("")
             yield name, first, last, sorted(addresses), marks
