@@ -41,6 +41,6 @@ def test_our_folders_and_their_copies_ignore_themselves(
 
 def test_the_repository_ignores_the_files_of_the_guides() -> None:
     shutil.copy(TOP / ".gitignore", ".")
-    for name in (".env", "secrets.yaml", "shop.token", "backup.ndjson"):
+    for name in (".env", "secrets.yaml", "shop.token", "backup.ndjson", "backup.key", "minicloud-Mon.ndjson.age"):
         Path(name).touch()
     assert staged() == [".gitignore"]
