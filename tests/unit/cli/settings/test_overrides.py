@@ -150,6 +150,18 @@ def test_a_merged_export_reads_all_prefixes_at_an_earlier_revision(kv, cloudctl)
 
 
 @pytest.mark.medium
+@pytest.mark.parametrize("prefixes", [("shop/", "secrets/"), ("secrets/", "shop/")])
+def test_a_merged_export_at_a_time_has_the_last_change_of_each_prefix(kv, cloudctl, network, prefixes):
+    kv.put("secrets/DB_PASSWORD", "wanted")
+    kv.put("berlin/pool", "8")
+    network.advance(10)
+    kv.put("secrets/DB_PASSWORD", "later")
+    overrides = ("--override", "berlin/", "--override", "empty/")
+    done = cloudctl("export", *prefixes, *overrides, *AS_VARIABLES, "--at", "5s")
+    assert sorted(done.out.split()) == [b"DB_HOST=db1", b"DB_PASSWORD=wanted", b"POOL=8"]
+
+
+@pytest.mark.medium
 def test_a_prefix_without_settings_leaves_the_file_alone(kv, cloudctl, tmp_path):
     file = tmp_path / "shop.env"
     file.write_bytes(b"A=1\n")
