@@ -42,11 +42,12 @@ class Crash(msgspec.Struct, frozen=True, kw_only=True):
 
         Neither number can tell by itself. A write that has no effect changes the id, but not the
         revision of a running instance. And an instance that starts after a delete does not know
-        the delete's revision, so it names that of the last write, with which each id begins.
+        the delete's revision, so it names that of the last write, with which each id begins. If
+        that is the crashed instance, another one names the delete, which the crashed one has read.
         """
         last_write = self.settings_id.partition(":")[0]
         if not settings_id:
-            return revision == self.revision or str(revision) == last_write
+            return self.revision <= revision <= max(self.revision, self.read_revision) or str(revision) == last_write
         if settings_id.partition(":")[0] == last_write:
             return settings_id == self.settings_id
         return revision == self.revision
