@@ -12,7 +12,7 @@ from tests.support.processes import run
 pytestmark = pytest.mark.thorough
 
 BEGINNING = """
-import asyncio, sys
+import asyncio, atexit, sys
 from dataclasses import dataclass
 from minicloud import AsyncClient, Client
 server, service = sys.argv[1:]
@@ -37,6 +37,10 @@ ENDS = {
     "uncaught with asyncio": ("asyncio.run(main(0))", "ZeroDivisionError"),
     "uncaught at the start": ("settings(kv, 'empty/').start()", "InvalidSettings"),
     "status 1 in the block": ("with settings(kv): sys.exit(1)", "SystemExit"),
+    "closed in finally": ("live = settings(kv).start()\ntry: 1 / 0\nfinally: live.close()", "ZeroDivisionError"),
+    "closed at the exit": ("atexit.register(settings(kv).start().close); 1 / 0", "ZeroDivisionError"),
+    "closed in a handler": ("live = settings(kv).start()\ntry: 1 / 0\nexcept Exception: live.close()", None),
+    "closed at an orderly exit": ("atexit.register(settings(kv).start().close)", None),
     "caught": ("settings(kv).start()\ntry: 1 / 0\nexcept Exception: kv.close()", None),
     "asyncio in a handler": ("try: 1 / 0\nexcept Exception: asyncio.run(main(1))", None),
     "interrupted": ("settings(kv).start(); raise KeyboardInterrupt", None),
