@@ -16,17 +16,15 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 from attrs import frozen
 
-from minicloud.cli.reactor_thread import now
 from minicloud.cli.rollout.publishing import WrittenRecord
 from minicloud.cli.rollout.view import host_of
-from minicloud.client import Item, PreconditionFailed, TwistedClient
+from minicloud.client import Item, NotFound, PreconditionFailed, TwistedClient
 from minicloud.client.settings.crashes import Crash, note_start, write_crash
 from minicloud.client.settings.records import (
     MEMORY_TTL_S,
@@ -63,8 +61,6 @@ class MemoryWriter:
         self._key = memories_prefix(lock_name) + name
         self._process = _identity_of(os.getpid())
         self._may_have_memory = False
-        self._written: tuple[InstanceMemory, int] | None = None  # With the ``absences`` at that time.
-        self._renews_at = -inf
         self._passed: tuple[str, int] | None = None  # The record's passed_id and applied_revision.
         self._passed_revision = 0
         self._has_noted_start = False
@@ -84,16 +80,20 @@ class MemoryWriter:
             process=self._process,
             is_seeking=is_seeking,
         )
-        # During an absence, a new instance may have replaced this one, or a user forgotten it.
-        if (memory, news.absences) != self._written or now() >= self._renews_at:
+        if not await self._is_stored(memory):
             self._may_have_memory = True
-            self._written = None
             await self._client.put(self._key, msgspec.json.encode(memory), ttl=MEMORY_TTL_S)
-            self._written = (memory, news.absences)
-            self._renews_at = now() + RENEWAL_S
         if not self._has_noted_start:
             await note_start(self._client, self._lock_name, news.first_revision)
             self._has_noted_start = True
+
+    async def _is_stored(self, memory: InstanceMemory) -> bool:
+        """Ask the cluster, because a user or a new instance may have deleted the key."""
+        try:
+            item = await self._client.item(self._key)
+        except NotFound:
+            return False
+        return memory_in(item) == memory and MEMORY_TTL_S - (item.expires_in_s or 0.0) < RENEWAL_S
 
     async def _end(self, crash: Crash | None) -> None:
         # If the crash cannot be written, the memory stays, so that the instance does not vanish.

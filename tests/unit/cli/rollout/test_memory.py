@@ -115,6 +115,14 @@ def test_an_instance_that_comes_back_is_remembered_again(world, one, absence_s) 
     assert list(world.values_under(MEMORIES)) == [one.name]
 
 
+def test_an_instance_that_reports_is_remembered_again_after_a_delete_by_prefix(world, one) -> None:
+    world.store.delete(MEMORIES + one.name)
+    world.run(12)
+    one.is_cut_off = True
+    world.run(EXPIRY_S)
+    assert list(lost(world)) == [one.name]
+
+
 def test_rolling_writes_nothing_that_lasts(world: SimulatedService) -> None:
     world.is_service = False
     one = world.add()
