@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from minicloud.client import OutcomeUnknown, TwistedClient
+from minicloud.client import OutcomeUnknown, TwistedClient, Unauthorized
 from minicloud.client.credential_files import CredentialFiles
 from minicloud.client_config.connection import VARIABLES
 from minicloud.client_config.inherited import INHERITED_VARIABLE
@@ -85,12 +85,23 @@ def test_such_a_write_is_never_repeated_under_another_subject(network, folder):
     assert other not in sent(network)
 
 
-def test_a_waiter_keeps_its_ticket_under_the_next_jwt(network, folder):
-    queued = problem(409, "lock_taken", queued=True)
-    network.serve("a:443", queued, replacing(folder, ISSUER.jwt(), REFUSED), always=DONE)
+@pytest.mark.parametrize("expiries", [1, 3])
+def test_a_waiter_keeps_its_ticket_under_each_next_jwt(network, folder, expiries):
+    refusals = [replacing(folder, ISSUER.jwt(), REFUSED) for _ in range(expiries)]
+    network.serve("a:443", problem(409, "lock_taken", queued=True), *refusals, always=DONE)
     network.result(connect(network).lock("k", 60).acquire())
-    tickets = {part for seen in network.seen[:3] for part in seen.uri.split("?")[1].split("&") if "ticket=" in part}
-    assert (len(tickets), "mode=resume" in network.seen[2].uri) == (1, True)
+    uris = [seen.uri for seen in network.seen[: expiries + 2]]
+    tickets = {part for uri in uris for part in uri.split("?")[1].split("&") if "ticket=" in part}
+    assert (len(tickets), "mode=resume" in uris[-1]) == (1, True)
+
+
+@pytest.mark.parametrize("last", [None, "mc_third"], ids=["the file stays", "secrets"])
+def test_a_second_refusal_is_final_without_a_next_jwt(network, folder, last):
+    first = replacing(folder, "mc_second" if last else ISSUER.jwt(), REFUSED)
+    network.serve("a:443", first, replacing(folder, last, REFUSED) if last else REFUSED, always=DONE)
+    with pytest.raises(Unauthorized):
+        network.result(connect(network).put("k", "v"))
+    assert len(network.seen) == 2
 
 
 @pytest.mark.parametrize(("claims", "is_fenced"), [({}, True), ({"sub": "other"}, False), ({"iss": "other"}, False)])
