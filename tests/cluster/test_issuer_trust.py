@@ -23,7 +23,7 @@ def test_tls_ca_does_not_vouch_for_an_issuer(tmp_path):
             problems = wait_for(lambda: node.status()["jwt_problems"], "the fetch has failed")
         finally:
             cluster.close()
-    assert ("certificate" in problems[issuer.url], issuer.asked) == (True, [])
+    assert ("ca_file" in problems[issuer.url], "tls.ca" in problems[issuer.url], issuer.asked) == (True, False, [])
 
 
 def test_the_modules_of_a_node_do_not_import_pyjwt():

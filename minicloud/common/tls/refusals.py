@@ -11,3 +11,4 @@ from attrs import frozen
 class CertificateRefusal:
     reason: str  # for people, such as "its TLS certificate is not trusted (...)"
     expired: Literal["", "certificate", "ca"] = ""  # What has expired. Empty if the cause is another.
+    has_unknown_ca: bool = False  # Whether trusting another CA may help.

@@ -45,6 +45,15 @@ class _Discovery(msgspec.Struct):
     jwks_uri: str
 
 
+def _reason_of(error: RequestFailed) -> str:
+    """The usual advice about a certificate is for the members' own, which ``tls.ca`` signs."""
+    if error.refusal is not None and error.refusal.has_unknown_ca:
+        return "its TLS certificate is not trusted (to trust your own authority, set ca_file in jwt_issuers)"
+    if error.refusal is not None and error.refusal.expired:
+        return "its TLS certificate, or the CA of that, has expired"
+    return str(error)
+
+
 class Issuer:
     """One entry of ``jwt_issuers``. ``sender`` is None if the keys come from a file."""
 
@@ -115,7 +124,7 @@ class Issuer:
             try:
                 response = await sender.fetch("GET", url, _HEADERS, timeout_s=left_s, max_bytes=MAX_JWKS_BYTES)
             except RequestFailed as error:
-                raise RequestFailed(f"{url}: {error}") from error
+                raise RequestFailed(f"{url}: {_reason_of(error)}") from error
             finally:
                 sender.close()  # The server may close an idle connection, and a sender never retries.
             if response.status != 200:
