@@ -126,6 +126,20 @@ def test_a_jwt_ends_at_exp_with_its_open_requests(world, issuer, node):
     assert world.ask("GET", "/kv/shop/pool", short, node=node).code == 401
 
 
+def test_a_read_of_the_history_ends_at_exp_even_if_other_reads_need_no_token(make_world):
+    world = make_world(auth_token=TOKEN, auth_reads=False)
+    issuer = trust(world, from_file=True)
+    new_jwt_token(world, issuer)
+    world.put("k", headers=BEARER)
+    revision = world.node().store.revision
+    waiting = world.connect("leader")
+    waiting.request(
+        "GET", f"/kv/k?at={revision}&min_revision={revision + 99}&timeout=9s", bearer(issuer.jwt(lasts_s=2))
+    )
+    world.pass_time(3.1)
+    assert "expired" in waiting.response().json["detail"]
+
+
 @pytest.mark.parametrize("next_keys", [[], [key("first", "ES256", 0)]], ids=["no key", "another key with its kid"])
 def test_a_jwt_ends_when_its_key_is_withdrawn(world, issuer, next_keys):
     jwt, own = issuer.jwt(lasts_s=2 * REFRESH_S), issuers_of(world, "follower")[issuer.url]
