@@ -20,7 +20,7 @@ from minicloud.client import (
     Unavailable,
 )
 from tests.support.certificates import Authority
-from tests.support.clients import CLIENTS, client_of
+from tests.support.clients import CLIENTS, clear, client_of
 from tests.support.cluster import TIMEOUT_S, nodes_in, wait_for
 
 
@@ -32,7 +32,7 @@ def kind(request):
 @pytest.fixture
 def kv(kind, node):
     with client_of(kind, f"localhost:{node.http_port}", timeout_s=TIMEOUT_S) as kv:
-        kv.delete_prefix("app/")
+        clear(kv, "app/")
         yield kv
 
 

@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 
 from minicloud.cli.commands.lock import LOCK_DELAY_S
+from minicloud.client import Client
+from tests.support.clients import clear
 from tests.support.cloudctl_cluster import CloudctlCluster
-from tests.support.cluster import HELD_TTL_S
+from tests.support.cluster import HELD_TTL_S, TIMEOUT_S
 from tests.support.person import CTRL_C, Person
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment, send_signal
 
@@ -21,7 +23,8 @@ from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environmen
 def server(request: pytest.FixtureRequest, cluster: CloudctlCluster) -> str:
     """A server. The keys below ``test/`` are deleted first."""
     server = cluster.server_of(request.param)
-    assert cluster.cloudctl("delete", "--prefix", "test/", server=server).returncode == 0
+    with Client(server, timeout_s=TIMEOUT_S) as kv:
+        clear(kv, "test/")
     return server
 
 

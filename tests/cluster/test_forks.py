@@ -18,6 +18,7 @@ from minicloud.client import *
 TIMEOUT_S = {TIMEOUT_S}
 kv = Client(sys.argv[1], timeout_s=TIMEOUT_S)
 kv.delete_prefix("app/")
+kv.delete("app/lock")
 
 def in_child(work):
     if child := os.fork():

@@ -25,6 +25,7 @@ HELD_TTL_S = {HELD_TTL_S}
 TIMEOUT_S = {TIMEOUT_S}
 kv = Client(sys.argv[1], ca_file=sys.argv[2], timeout_s=TIMEOUT_S)
 kv.delete_prefix("app/")
+kv.delete("app/lock")
 
 def fork(work):
     if child := os.fork():

@@ -35,7 +35,7 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
-from tests.support.clients import CLIENTS, client_of
+from tests.support.clients import CLIENTS, clear, client_of
 from tests.support.cluster import HELD_TTL_S, NAMES, TIMEOUT_S, Cluster, cluster_in
 
 NDJSON = {"Content-Type": "application/x-ndjson"}
@@ -60,7 +60,7 @@ def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
 @pytest.fixture(params=CLIENTS)
 def kv(request: pytest.FixtureRequest, server: str) -> Iterator[Any]:
     with client_of(request.param, server, timeout_s=TIMEOUT_S) as client:
-        client.delete_prefix("test/")
+        clear(client, "test/")
         yield client
 
 

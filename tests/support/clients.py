@@ -85,3 +85,10 @@ def client_of(kind, *arguments, from_env=False, **options) -> Iterator:
         client = (kind.from_env if from_env else kind)(*arguments, **options)
         with client if kind is Client else Synchronous(run, client) as kv:
             yield kv
+
+
+def clear(kv, prefix):
+    """Delete what earlier tests have left under a prefix, including held locks."""
+    if kv.delete_prefix(prefix).kept_locks:
+        for lock in list(kv.locks(prefix)):
+            kv.delete(lock.key)

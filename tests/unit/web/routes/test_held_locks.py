@@ -88,10 +88,10 @@ def test_a_put_that_tries_to_take_the_lock_fails_by_its_condition(world):
     "delete",
     [
         ("DELETE", "/kv/job", {}, None),
-        ("DELETE", "/kv?prefix=job&raw_prefix", {}, None),
+        ("DELETE", "/v1/kv/job?recurse", {}, None),
         ("POST", "/txn", JSON, transaction({"delete": {"key": "job"}}, PUT)),
     ],
-    ids=["key", "prefix", "transaction"],
+    ids=["key", "Consul's recurse", "transaction"],
 )
 def test_a_delete_frees_the_name_and_the_release_spares_the_new_value(world, delete):
     fence = take(world)
