@@ -16,6 +16,7 @@ OTHER_GUIDES = {
     "docs/deployment.md": "Its commands set up the machines of a cluster.",
     "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
     "docs/web-services.md": "Its examples are parts of web services, and send nothing alone. test_python_programs.py runs them.",
+    "docs/jwts.md": "Its nodes must trust an issuer. test_jwts.py runs it against a mock.",
     "docs/benchmarks.md": "The benchmark starts its own clusters.",
 }
 """The guides whose examples are not run, each with the reason."""
@@ -47,6 +48,7 @@ EXEMPT = (
     Exempt("--identity backup.key", "It needs a cluster from init. test_production.py runs it."),
     Exempt("forget --prefix secrets/", "It needs the keys of passwords.md. test_passwords.py runs it."),
     Exempt("cloudctl init prod", "It sets up the machines of a cluster."),
+    Exempt("cloudctl audit archive", "It reads an archive of files, and asks no cluster. test_audit.py runs it."),
     Exempt("cloudctl recover", "It works on the folder of a stopped node."),
     Exempt("export --to keys$n.ndjson", "It needs each node's own address. test_verification.py runs it."),
     Exempt("cloudctl token revoke intern", "It ends that repair. more_jobs.md has its commands for a healthy cluster."),
