@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import secrets
 import shutil
@@ -198,9 +199,13 @@ def cloudctl_bench(method: str, port: int, connections: int, seconds: int) -> Lo
 
 
 def _run(seconds: int, command: list[str]) -> str:
-    """Run a generator, and return its output."""
+    """Run a generator, and return its output.
+
+    Some machines' OpenSSL configuration prefers P-384. Consul's handshakes with wrk would then outlast the warm-up.
+    """
+    variables = environment(OPENSSL_CONF=os.devnull)
     done = subprocess.run(
-        command, cwd=TOP, env=environment(), capture_output=True, text=True, timeout=seconds + GRACE_S, check=False
+        command, cwd=TOP, env=variables, capture_output=True, text=True, timeout=seconds + GRACE_S, check=False
     )
     assert done.returncode == 0, f"{command[0]} failed: {(done.stderr or done.stdout).strip()}"
     return done.stdout
