@@ -224,8 +224,11 @@ async def test_a_flood_of_changes_ends_the_stream(browser: Browser, nodes: FakeN
     keys = await open_following(browser, nodes, "a")
     await keys.page.evaluate("performance.now = ((now) => () => now)(performance.now())")  # All of them in one second.
     for _change in range(3):
-        change(nodes, "flood", b"v" * 1_000_000)
-    await keys.page.until(f"!({FOLLOWING}) && {COUNT} === '2 keys'")
+        change(nodes, "large", b"v" * 1_000_000)
+    await keys.page.until(f"({FOLLOWING}) && {COUNT} === '2 keys'")  # The stream has no values.
+    for _change in range(2000):
+        change(nodes, "flood" * 200, b"v")
+    await keys.page.until(f"!({FOLLOWING}) && {COUNT} === '3 keys'")
     await until_nobody_watches(nodes)
 
 
