@@ -158,6 +158,8 @@ class RotatedFile:
     def _size(self) -> int:
         """Create the file if it is missing."""
         if not self._files.exists(self.name):
+            # A power cut could keep the new file, but undo the rename that has freed its name.
+            self._files.sync_dir("")
             self._files.create(self.name).close()
             self._files.sync_dir("")
         return self._files.size(self.name)

@@ -375,3 +375,27 @@ def test_a_damaged_note_of_the_last_line_gives_way_to_the_newest_piece(content):
     files.put("last-changes", content)
     write(open_log(files := files.kill(), wall_s=lambda: NOON + DAY_S), [2])
     check_starts(files)
+
+
+@pytest.mark.parametrize("last_step", ["rename", "create", "sync_dir", "write"])
+def test_a_power_cut_during_a_rotation_loses_no_synced_line(last_step):
+    """The power goes right after the first such step from the rename on."""
+    for seed in range(12):
+        files = MemoryFiles()
+        log = open_log(files)
+        write(log, [1, 2])
+        log.close()
+        steps = []
+
+        def lose_power(operation, path, files=files, steps=steps):
+            if last_step in steps:
+                files.stop()
+            elif steps or (operation == "rename" and path.endswith(".jsonl")):
+                steps.append(operation)
+
+        files.before_step = lose_power
+        with pytest.raises(MachineStopped):
+            write(open_log(files, wall_s=lambda: NOON + DAY_S), [3])
+        files = files.crash(Random(seed))
+        open_log(files).write_queued()
+        assert revisions_in(files)[:2] == [1, 2]
