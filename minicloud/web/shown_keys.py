@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from minicloud.web.request import ALL_KEYS, KeyOrPrefix, KvRequest
+from minicloud.web.request import ALL_KEYS, KeyOrPrefix, KvRequest, OneKey
 
 
 def no_values(request: KvRequest[Any]) -> Sequence[KeyOrPrefix]:
@@ -17,7 +17,7 @@ def no_values(request: KvRequest[Any]) -> Sequence[KeyOrPrefix]:
 
 
 def key_in_path(request: KvRequest[Any]) -> Sequence[KeyOrPrefix]:
-    return ((request.key, False),)
+    return (OneKey(request.key),)
 
 
 def all_keys(request: KvRequest[Any]) -> Sequence[KeyOrPrefix]:

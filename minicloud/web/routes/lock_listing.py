@@ -25,7 +25,7 @@ from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
 from minicloud.web.options import PART_OF_KEY, ReadOptions, integer, option
 from minicloud.web.reading import lazy_json, read
-from minicloud.web.request import KvRequest
+from minicloud.web.request import KvRequest, OneKey
 from minicloud.web.rights import check_read
 from minicloud.web.routing import Access, route
 from minicloud.web.shown_keys import found_keys
@@ -110,7 +110,7 @@ def _page(node: Node, request: KvRequest[ListLocksOptions]) -> bytes:
     keys = nsmallest(wanted, {*held, *awaited})
     owners = Owners(node.store)
     shown = [_document(node, owners, key) for key in keys[: options.limit]]
-    request.found_keys = [(lock.key, False) for lock in shown if lock.holder is not None]
+    request.found_keys = [OneKey(lock.key) for lock in shown if lock.holder is not None]
     document = LocksDocument(shown, node.store.revision, shown[-1].key if len(keys) == wanted else None)
     return json_line(document)
 

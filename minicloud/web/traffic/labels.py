@@ -16,7 +16,7 @@ from minicloud.http.counts import METHOD_LABELS, OTHER_METHOD
 from minicloud.http.messages import UNMATCHED, Request
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_QUERY_BYTES
-from minicloud.web.request import KeyOrPrefix, KvRequest
+from minicloud.web.request import KeyOrPrefix, KvRequest, key_or_prefix
 from minicloud.web.session_ids import SESSION_ID, lease_id
 
 MAX_SHOWN_KEY_CHARACTERS = 200
@@ -73,7 +73,7 @@ def route_of(request: KvRequest[Any]) -> str:
 def key_of(request: KvRequest[Any]) -> KeyOrPrefix | None:
     """Return the key or the prefix in the request's target, if there is one."""
     parameter, key = _named_key(request, _parameters(request.query))
-    return (key, parameter == "prefix") if key else None
+    return key_or_prefix(key, is_prefix=parameter == "prefix") if key else None
 
 
 def _named_key(request: KvRequest[Any], given: dict[str, str]) -> tuple[str, str]:
