@@ -1,4 +1,4 @@
-"""Records a release: ``python -m tests.releases 0.23``. Add its commit to ``RELEASES`` first.
+"""Records a release: ``python -m tests.releases 0.24``. Add its commit to ``RELEASES`` first.
 
 It runs the release from git's history, and writes these files to ``kept/<release>/``. Never change them afterwards.
 

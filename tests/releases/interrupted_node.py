@@ -1,7 +1,7 @@
 """A node of the release in PYTHONPATH that does only the first step of a large ``forget``, as if it had died right after it.
 
 Run it as a script, with the arguments of ``twist``. A normal node does the other steps within milliseconds, which is too soon
-for a snapshot or a kill. The patched names are those of release 0.23; earlier releases have other names.
+for a snapshot or a kill. The patched names are those of release 0.24; earlier releases have other names.
 """
 
 import runpy

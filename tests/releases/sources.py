@@ -33,6 +33,7 @@ RELEASES = {
     "0.21": "945f390e",
     "0.22": "16b53fbe",
     "0.23": "041116f5",
+    "0.24": "14ee2e2e",
 }
 """The commit of each release."""
 

@@ -58,6 +58,7 @@ RULES = {
     "0.21": RECORDED_RULES,
     "0.22": RECORDED_RULES,
     "0.23": RECORDED_RULES,
+    "0.24": RECORDED_RULES,
 }
 """How many versions each prefix keeps, in the recordings that have a full backup."""
 
