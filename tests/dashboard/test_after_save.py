@@ -14,7 +14,7 @@ import pytest
 import pytest_twisted
 
 from minicloud import Client
-from minicloud.client.settings.records import InstanceState
+from minicloud.client.services.records import InstanceState
 from tests.dashboard.support.accessibility import AccessibilityTree
 from tests.dashboard.support.browser import SHIFT, Browser, Page
 from tests.dashboard.support.fake_nodes import FakeNodes

@@ -11,7 +11,7 @@ from typing import Any
 import pytest_twisted
 from attrs import field, frozen
 
-from minicloud.client.settings.records import InstanceState
+from minicloud.client.services.records import InstanceState
 from tests.dashboard.support.browser import Browser
 from tests.dashboard.support.fake_nodes import FakeNodes
 from tests.dashboard.support.services_page import FAILED, crash, record, record_key, registration

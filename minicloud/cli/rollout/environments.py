@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from minicloud.cli.settings.versions import listed
-from minicloud.client.settings.records import InstanceRecord, InstanceState
+from minicloud.client.services.records import InstanceRecord, InstanceState
 
 
 def mix_up_warning(records: Iterable[InstanceRecord], own_prefixes: Sequence[str] = ()) -> str:

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from minicloud.client import Item, PreconditionFailed, TwistedClient
-from minicloud.client.settings.crashes import crash_in
-from minicloud.client.settings.records import crash_key, records_prefix, registrations_prefix
+from minicloud.client.services.crashes import crash_in
+from minicloud.client.services.records import crash_key, records_prefix, registrations_prefix
 from minicloud.common.services import lock_of
 
 

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from minicloud.cli.rollout.overview import RolloutResult, ServiceOverview
-from minicloud.client.settings.crashes import Crash
-from minicloud.client.settings.records import InstanceRecord, InstanceState
+from minicloud.client.services.crashes import Crash
+from minicloud.client.services.records import InstanceRecord, InstanceState
 
 
 class LastGood(NamedTuple):

@@ -4,12 +4,12 @@ The *model* is the program's class, here ``Shop``. The subpackage ``binding`` tu
 instance of it. These modules keep the instance up to date:
 
 - ``live`` has the classes that a program uses.
-- ``prefix_reader`` reads the keys of all prefixes at one revision.
 - ``following`` gets each new state of the keys, with the help of ``watches``.
 - ``last_good`` accepts or refuses that state, and logs what has changed.
 - ``callbacks`` calls the program's ``on_change``.
-- ``cache`` saves the last valid keys, and ``reporting`` publishes one of the ``records`` that
-  ``cloudctl rollout`` reads. ``cloudctl run`` uses ``cache`` and ``records``, too.
-- ``crashes`` keeps a service's last crash, also for ``cloudctl run``. ``program_errors`` decides
-  which exceptions are crashes.
+- ``cache`` saves the last valid keys. ``cloudctl run`` uses it, too.
+- ``reporting`` publishes the record that ``cloudctl rollout`` reads, and the program's crash.
+  ``program_errors`` decides which exceptions are crashes.
+
+``client.services`` reads the keys, and defines the records and crashes.
 """

@@ -15,7 +15,7 @@ from threading import Lock
 import msgspec
 
 from minicloud.client.servers import parse_servers
-from minicloud.client.settings.prefix_reader import PrefixState
+from minicloud.client.services.prefix_reader import PrefixState
 from minicloud.common.system.private_files import replace_private
 
 _FORMAT = "minicloud-settings-cache"

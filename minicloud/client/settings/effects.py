@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from minicloud.client.settings.prefix_reader import PrefixState
-from minicloud.client.settings.records import MAX_RECORD_NAMES
+from minicloud.client.services.prefix_reader import PrefixState
+from minicloud.client.services.records import MAX_RECORD_NAMES
 
 _Place = TypeVar("_Place")
 

@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 from attrs import frozen
 
-from minicloud.client.settings.crashes import Crash
-from minicloud.client.settings.records import (
+from minicloud.client.services.crashes import Crash
+from minicloud.client.services.records import (
     RECORD_TTL_S,
     InstanceRecord,
     InstanceRegistration,

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
+from minicloud.client.services.prefix_reader import PrefixReader
 from minicloud.client.settings.callbacks import ChangeCallback
 from minicloud.client.settings.following import Follower
-from minicloud.client.settings.prefix_reader import PrefixReader
 from tests.sim.plan import Plan, Request
 from tests.sim.programs.plan import QUICK_TIMERS
 from tests.sim.programs.typed_settings import FRESH_SETTINGS, KEPT_SETTINGS, TRUE_SETTINGS, settings_requests

@@ -8,8 +8,8 @@ from itertools import count
 import pytest
 
 from minicloud.client import ClientError, Unavailable
-from minicloud.client.settings import prefix_reader
-from minicloud.client.settings.prefix_reader import MAX_ATTEMPTS, PrefixReader, PrefixState
+from minicloud.client.services import prefix_reader
+from minicloud.client.services.prefix_reader import MAX_ATTEMPTS, PrefixReader, PrefixState
 from minicloud.common.limits import MAX_PAGE_ITEMS
 from tests.support.scripted_servers import Network, document, problem, raw
 from tests.support.world import RealWorld

@@ -15,7 +15,7 @@ from twisted.internet.task import Clock
 
 from minicloud.client import Item, NotFound, NotKept, Page, PreconditionFailed, PutResult, Unavailable
 from minicloud.client.errors import ProblemDetails
-from minicloud.client.settings.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.services.prefix_reader import PrefixReader, PrefixState
 
 PREFIX = "shop/"
 KEY = "shop/pool"

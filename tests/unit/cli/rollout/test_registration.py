@@ -10,7 +10,7 @@ import pytest
 from minicloud.cli.rollout import registration
 from minicloud.cli.rollout.overview import LOST, RolloutResult, ServiceOverview, services_in
 from minicloud.cli.rollout.way_back import last_good
-from minicloud.client.settings.records import LAST_TTL_S
+from minicloud.client.services.records import LAST_TTL_S
 from tests.unit.cli.rollout.simulated_service import (
     CRASH,
     ENDS,

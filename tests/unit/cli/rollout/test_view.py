@@ -1,7 +1,7 @@
 """What an instance concludes from the records of the other instances."""
 
 from minicloud.cli.rollout.view import FleetView
-from minicloud.client.settings.records import InstanceRecord, InstanceState
+from minicloud.client.services.records import InstanceRecord, InstanceState
 
 
 def passed(settings_id: str, *, read_at: int, prefix: str = "shop/") -> InstanceRecord:

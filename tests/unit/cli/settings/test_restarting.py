@@ -14,9 +14,9 @@ from minicloud.cli.processes.supervision import JobEnd
 from minicloud.cli.reactor_thread import now, sleep, until
 from minicloud.cli.settings import restarting
 from minicloud.client import TwistedClient
+from minicloud.client.services.prefix_reader import LAPSED_FAULT, PrefixReader
 from minicloud.client.settings import cache
 from minicloud.client.settings.cache import SettingsCache
-from minicloud.client.settings.prefix_reader import LAPSED_FAULT, PrefixReader
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER, Cloudctl, Result
 from tests.unit.cli.real_routes import simulated_cluster

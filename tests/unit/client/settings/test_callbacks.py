@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 
 from minicloud.client import Client
-from minicloud.client.settings.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.services.prefix_reader import PrefixReader, PrefixState
 from tests.support.scripted_servers import Network
 from tests.unit.cli.in_process import SERVER
 from tests.unit.client.settings.program import Program, Shop

@@ -9,8 +9,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
 
 from minicloud.client import InvalidSettings, TwistedClient
-from minicloud.client.session import session_of
-from minicloud.client.settings.crashes import (
+from minicloud.client.services.crashes import (
     AFTER_START_S,
     Crash,
     CrashReport,
@@ -18,7 +17,8 @@ from minicloud.client.settings.crashes import (
     good_revision,
     write_crash,
 )
-from minicloud.client.settings.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.services.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.session import session_of
 from tests.support.scripted_servers import Network, silence
 from tests.unit.client.settings.program import Program, Shop
 

@@ -6,10 +6,10 @@ from secrets import token_hex
 
 import pytest
 
+from minicloud.client.services.prefix_reader import PrefixState
 from minicloud.client.settings.binding.model_types import type_of_model
 from minicloud.client.settings.cache import SettingsCache
 from minicloud.client.settings.last_good import LastGoodSettings
-from minicloud.client.settings.prefix_reader import PrefixState
 from tests.unit.client.settings.program import Shop
 
 TYPO = "8o"

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from minicloud.client import InvalidSettings
+from minicloud.client.services.prefix_reader import LAPSED_FAULT, PrefixReader, PrefixState
+from minicloud.client.services.records import RECORD_EVERY_S
 from minicloud.client.settings.binding.lapses import keys_not_taken_over
 from minicloud.client.settings.binding.model_types import type_of_model
-from minicloud.client.settings.prefix_reader import LAPSED_FAULT, PrefixReader, PrefixState
-from minicloud.client.settings.records import RECORD_EVERY_S
 from tests.support.scripted_servers import Network
 from tests.unit.cli.real_routes import simulated_cluster
 from tests.unit.client.settings.program import Program

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from minicloud.client import ClientClosed, InvalidSettings, Unauthorized, Unavailable
+from minicloud.client.services.records import MAX_REASON_CHARACTERS, MAX_RECORD_NAMES, RECORD_EVERY_S, RECORD_TTL_S
 from minicloud.client.settings.following import RETRY_EVERY_S
 from minicloud.client.settings.last_good import LastGoodSettings
-from minicloud.client.settings.records import MAX_REASON_CHARACTERS, MAX_RECORD_NAMES, RECORD_EVERY_S, RECORD_TTL_S
 from minicloud.client.settings.reporting import QUICK_FOR_S
 from tests.support.scripted_servers import Network, problem
 from tests.unit.cli.in_process import SERVER

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
-from minicloud.client.settings.prefix_reader import PrefixReader
+from minicloud.client.services.prefix_reader import PrefixReader
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import simulated_cluster
 
