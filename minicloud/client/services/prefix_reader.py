@@ -1,9 +1,9 @@
 """Reads the permanent keys of several prefixes at one revision, for ``run`` and ``settings``.
 
 A key is *permanent* if it does not expire, has no lease, and is not a lock. A key is *lapsed* if
-the program has read it as a permanent key, and it has since got a TTL or a lease. That ends when
-the key is gone, even if another key of its name follows. A lock, or a key that a Consul session
-holds, is never lapsed.
+the program has read it as a permanent key, and it has since got a TTL or a lease. The keys in the
+program's cache count as read. A lapse ends when the key is gone, even if another key of its name
+follows. A lock, or a key that a Consul session holds, is never lapsed.
 
 Each page of a listing shows one revision, but on a busy cluster, the next page shows a later
 revision. To get a consistent state, the reader uses a watch to *replay* the changes that each
@@ -189,6 +189,22 @@ class PrefixReader:
             return await self._read_once(before)
         except _ReadCutOff as error:
             raise Unavailable((error.attempt,), timed_out=False) from None
+
+    async def read_first(self, cached: PrefixState | None, warn: Callable[[str], object]) -> PrefixState:
+        """Read for a start, which counts the keys in its cache as read before. Raises ClientError.
+
+        Finding the lapsed keys takes an extra read, whose failure must not prevent the start. In
+        that case, no key is lapsed, and ``warn`` gets a sentence.
+        """
+        state = await self.read()
+        if cached is None or not (suspects := state.expiring.keys() & cached.permanent_or_lapsed().keys()):
+            return state
+        try:
+            return await self.read(before=cached)
+        except ClientError as error:
+            keys = ", ".join(map(repr, sorted(suspects)))
+            warn(f"Starting without {keys}, because the check for cached settings that now expire failed: {error}")
+            return state
 
     async def read_at(self, revision: int) -> PrefixState:
         """Return an earlier state from the history. Raises NotKept, or another ClientError."""

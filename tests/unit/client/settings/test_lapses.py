@@ -1,4 +1,4 @@
-"""Typed settings whose keys get a TTL or a lease while the program runs."""
+"""Typed settings whose keys get a TTL or a lease, while the program runs or between two starts."""
 
 import json
 from dataclasses import dataclass, field
@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from minicloud.client import InvalidSettings
+from minicloud.client import InvalidSettings, Unavailable
 from minicloud.client.services.prefix_reader import LAPSED_FAULT, PrefixReader, PrefixState
 from minicloud.client.services.records import RECORD_EVERY_S
 from minicloud.client.settings.binding.lapses import keys_not_taken_over
@@ -65,7 +65,7 @@ def test_a_required_key_is_not_also_called_missing(program: Program) -> None:
     assert (live.current.port, str(live.error)) == (1, refusal_of("a/port"))
 
 
-def test_a_start_ignores_the_key(program: Program) -> None:
+def test_a_start_without_a_cache_ignores_the_key(program: Program) -> None:
     program.write({"a/password": "old"})
     program.write({"a/password": "brief"}, ttl="1h")
     live = program.start()
@@ -92,6 +92,82 @@ def test_a_program_that_began_in_an_outage_keeps_its_cached_setting(network, pro
     program.regain_cluster()
     network.pass_time(10)
     assert (live.current.password, str(live.error)) == ("old", refusal_of("a/password"))
+
+
+@pytest.fixture
+def cache(network: Network, program: Program, tmp_path):
+    """The cache of a program that has run with the password "old"."""
+    program.write({"a/password": "old"})
+    network.result(program.start(cache=tmp_path / "cache").close())
+    return tmp_path / "cache"
+
+
+@pytest.mark.medium(but_first=1)
+@pytest.mark.parametrize("expiry", ["ttl", "lease"])
+def test_a_start_keeps_the_cached_settings_until_the_key_is_permanent(network, program, cache, caplog, expiry) -> None:
+    saved = cache.read_bytes()
+    lease = network.result(program.writer.create_lease("1h"))
+    program.write({"a/password": "brief"}, **{expiry: "1h" if expiry == "ttl" else lease.id})
+    program.write({"a/port": 2})
+    live = program.start(cache=cache, service="shop")
+    assert (vars(live.current), str(live.error)) == ({"port": 1, "password": "old"}, refusal_of("a/password"))
+    assert [str(live.error) in message for message in caplog.messages] == [True]
+    assert [(each["state"], each["lapsed_keys"]) for each in program.records()] == [("refused", ["a/password"])]
+    assert cache.read_bytes() == saved
+
+    program.write({"a/password": "new"})
+    assert (vars(live.current), live.error) == ({"port": 2, "password": "new"}, None)
+
+
+@pytest.mark.medium
+def test_a_cached_setting_is_lost_when_its_key_expires(network, program, cache) -> None:
+    program.write({"a/password": "brief"}, ttl="3s")
+    live = program.start(cache=cache)
+    assert live.current.password == "old"
+    network.pass_time(5)
+    assert (live.current.password, live.error) == ("", None)
+
+
+@pytest.mark.medium
+def test_a_start_does_not_keep_a_cached_key_that_was_deleted_meanwhile(program, cache) -> None:
+    program.write({"a/password": None})
+    program.write({"a/password": "brief"}, ttl="1h")
+    live = program.start(cache=cache)
+    assert (live.current.password, live.error) == ("", None)
+
+
+@dataclass
+class NewerShop:
+    port: int
+    region: str
+    password: str = ""
+
+
+@pytest.mark.medium
+def test_a_cache_that_does_not_fit_the_class_does_not_prevent_a_start(program, cache, caplog) -> None:
+    program.write({"a/password": "brief"}, ttl="1h")
+    with pytest.raises(InvalidSettings, match="region"):
+        program.start(model=NewerShop, cache=cache)
+    program.write({"a/region": "eu"})
+    live = program.start(model=NewerShop, cache=cache, service="shop")
+    assert (live.current, live.error) == (NewerShop(1, "eu"), None)
+    assert "without the cached value of 'a/password'" in caplog.text
+    assert [each["state"] for each in program.records()] == ["current"]
+    program.write({"a/region": "us"})
+    assert live.current.region == "us"
+
+
+@pytest.mark.medium
+def test_a_failure_of_the_extra_read_does_not_prevent_a_start(network, program, cache, caplog) -> None:
+    def fail(prefix: str):
+        raise Unavailable((), timed_out=True)
+
+    program.write({"a/password": "brief"}, lease=network.result(program.writer.create_lease("1h")).id)
+    program.write({"a/port": 2})
+    program.kv.locks = fail
+    live = program.start(cache=cache)
+    assert (vars(live.current), live.error) == ({"port": 2, "password": ""}, None)
+    assert "Starting without 'a/password'" in caplog.text
 
 
 class Leader:
