@@ -143,7 +143,7 @@ async def test_the_editor_asks_before_a_permanent_key_gets_a_ttl(browser: Browse
     await keys.begin_edit("0")
     await keys.choose_expiry("after", "1h")
     await keys.page.click("save")
-    await keys.page.until_text("question-warning", "running programs refuse all changes until it is gone")
+    await keys.page.until_text("question-warning", "without a cache starts without it. Every program loses it")
     await keys.answer("no")
     assert (await keys.editor_text(), stored(node, "max_refund")["value"]) == ("0", "old")
     await keys.page.click("save")
