@@ -39,11 +39,11 @@ def sent(world, monkeypatch):
 
 
 @pytest.mark.parametrize("ttl_ms", [0, 600_000])
-@pytest.mark.parametrize("options", [(), ("--stale",)])
-def test_keys_that_change_before_each_request_are_equal(cloudctl, world, sent, options, ttl_ms):
+@pytest.mark.parametrize(("options", "printed"), [((), b"3\nx\n3\n"), (("--stale",), b"2\nx\n2\n")])
+def test_keys_that_change_before_each_request_are_equal(cloudctl, world, sent, options, printed, ttl_ms):
     world.apply(Put("idle", b"x"))
     sent.before = {number: [both(number, ttl_ms)] for number in range(10)}
-    assert cloudctl("get", "a", "idle", "b", *options).out == b"3\nx\n3\n"
+    assert cloudctl("get", "a", "idle", "b", *options).out == printed
 
 
 def test_a_replayed_key_has_the_fields_of_any_other(cloudctl, sent):
@@ -162,12 +162,10 @@ def test_many_keys_wait_for_a_quorum_only_once(network, cloudctl):
     assert network.clock.seconds() < 6
 
 
-def test_stale_reads_go_to_the_node_that_has_told_its_revision(network, cloudctl):
-    other = "127.0.0.1:9002"
-    network.serve(SERVER, always=problem(503, "overloaded", retryable=True))
-    network.serve(other, document({"revision": 9}), answer_of("b", b"1", 4), answer_of("b", b"1", 4))
-    assert cloudctl("get", "a", "b", "--stale", "--server", f"{SERVER},{other}").out == b"1\n1\n"
-    assert len(network.seen) == 4
+def test_stale_reads_of_one_revision_need_no_other_request(network, cloudctl):
+    network.serve(SERVER, answer_of("a", b"1", 4), answer_of("a", b"1", 4))
+    assert cloudctl("get", "a", "b", "--stale").out == b"1\n1\n"
+    assert len(network.seen) == 2
 
 
 def test_many_keys_that_change_before_each_request_are_equal(cloudctl, sent):
@@ -182,12 +180,13 @@ def answer_of(node, value, revision):
     return raw(200, value, etag=f'"{revision}"', minicloud_node=node, minicloud_last_contact_ms="0")
 
 
-def test_a_stale_read_from_another_node_may_lag_behind_the_first(network, cloudctl):
-    status = raw(200, b'{"revision": 9}', content_type="application/json", minicloud_node="ahead")
-    old_a, new = answer_of("behind", b"old", 4), answer_of("ahead", b"new", 8)
-    network.serve(SERVER, status, old_a, new, new)
+@pytest.mark.parametrize("lagging_node", ["other", "first"], ids=["another node", "the same node after a restart"])
+@pytest.mark.parametrize("old_key", ["a", "b"])
+def test_a_stale_read_may_lag_behind_the_other_one(network, cloudctl, lagging_node, old_key):
+    old, new = answer_of(lagging_node, b"old", 4), answer_of("first", b"new", 8)
+    network.serve(SERVER, *(old if key == old_key else new for key in "ab"), new)
     assert cloudctl("get", "a", "b", "--stale").out == b"new\nnew\n"
-    assert network.seen[-1].uri.startswith("/kv/a?min_revision=8&")
+    assert network.seen[-1].uri.startswith(f"/kv/{old_key}?min_revision=8&")
 
 
 @pytest.mark.parametrize("earlier_b", [found(b"old", 4), problem(404, "key_not_found"), problem(410, "not_kept")])
@@ -203,8 +202,9 @@ def test_an_age_needs_no_second_reads_if_the_newest_key_is_older(network, cloudc
     assert network.seen[-1].uri.startswith("/kv/c?at=605")
 
 
-def test_a_proxy_may_hide_the_status(network, cloudctl):
-    network.serve(SERVER, raw(403, b"Forbidden"), found(b"1", 4), found(b"2", 8), found(b"1", 4))
+@pytest.mark.parametrize("status", [200, 302, 307, 401, 403, 404, 408, 502, 503])
+def test_a_proxy_may_hide_the_status(network, cloudctl, status):
+    network.serve(SERVER, raw(status, b"<html>No backend."), found(b"1", 4), found(b"2", 8), found(b"1", 4))
     assert cloudctl("get", "a", "b").out == b"1\n2\n"
 
 
