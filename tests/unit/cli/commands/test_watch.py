@@ -84,6 +84,23 @@ def test_an_unknown_program_is_reported_before_anything_is_sent(network: Network
     assert network.seen == []
 
 
+@pytest.mark.parametrize(
+    "line",
+    ["lock nightly dump -h db1", "lock nightly --ttl 5s dump --help", "run a/ b/ psql -h db1", "watch a/ -h notify"],
+)
+def test_the_help_option_of_a_program_without_dashes_is_a_usage_error(cloudctl, line):
+    done = cloudctl(*line.split())
+    assert (done.status, done.out, "put -- before the command" in done.err) == (2, b"", True)
+
+
+@pytest.mark.parametrize(
+    "line", ["lock -h", "lock nightly --ttl 5s --help", "help run", "run a b/ --service c -h", "watch a/ b/ -h -- true"]
+)
+def test_help_is_shown_beside_a_name_or_prefixes(cloudctl, line):
+    done = cloudctl(*line.split())
+    assert (done.status, done.out.startswith(b"Usage:")) == (0, True)
+
+
 # --batch
 
 
@@ -152,6 +169,76 @@ def test_a_watch_in_batches_reports_its_failure(network: Network, cloudctl: Clou
 def test_batch_needs_a_program(cloudctl: Cloudctl) -> None:
     done = cloudctl("watch", "--batch")
     assert (done.status, "--batch needs a command" in done.err) == (2, True)
+
+
+# Several prefixes
+
+
+@pytest.fixture
+def runs_for(network, cloudctl, monkeypatch):
+    """Like ``batches``, with the pieces for each prefix. It also returns the result of the command."""
+
+    def runs_for(pieces, *options, program_takes_s=0.0):
+        revisions = []
+
+        def stream(request):
+            script = pieces[request.args[b"prefix"][0].decode()]
+            if callable(script):
+                return script(request)
+            timers = [network.clock.callLater(second, request.write, piece) for second, piece in script.items()]
+            request.notifyFinish().addBoth(lambda _: [timer.cancel() for timer in timers if timer.active()])
+            request.write(b": begins\n\n")
+            return silence(request)
+
+        async def run_program(_run, _program, environment, stdin):
+            revisions.append(int(environment["CLOUDCTL_REVISION"]))
+            await deferLater(network.clock, program_takes_s)
+            return 0
+
+        monkeypatch.setattr(watch, "in_thread", run_program)
+        network.serve(SERVER, always=stream)
+        return revisions, cloudctl("watch", *pieces, "--batch", *options, "--", sys.executable, interrupted_after_s=4.5)
+
+    return runs_for
+
+
+def test_a_change_under_any_prefix_runs_the_program_and_a_shared_revision_only_once(runs_for):
+    revisions, _ = runs_for({"a/": {1: change(8), 2: change(9)}, "b/": {2.5: change(9), 3: change(10)}})
+    assert revisions == [8, 9, 10]
+
+
+def test_a_watch_that_lags_runs_the_program_without_going_back_to_its_revision(runs_for):
+    assert runs_for({"a/": {1: change(9)}, "b/": {2: change(8)}})[0] == [9, 9]
+
+
+@pytest.mark.parametrize(("first", "expected"), [({1: synced(7)}, 7), ({1: synced(7), 2: change(8)}, 8)])
+def test_the_initial_run_waits_for_all_listings(runs_for, first, expected):
+    assert runs_for({"a/": first, "b/": {3: synced(7), 4: change(9)}}, "--initial")[0] == [expected, 9]
+
+
+def test_from_resumes_all_prefixes(network, runs_for):
+    runs_for({"a/": {}, "b/": {}}, "--from", "7")
+    assert [request.headers["last-event-id"] for request in network.seen[:2]] == ["7", "7"]
+
+
+def test_a_watch_that_fails_ends_the_command_although_another_one_is_busy(runs_for):
+    busy = {tenth / 10: change(8 + tenth) for tenth in range(45)}
+    _, done = runs_for({"a/": busy, "b/": problem(403, "forbidden", "not b/")}, program_takes_s=1)
+    assert (done.status, "not b/" in done.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("a/", "b/"), "several prefixes need --batch and a command"),
+        (("a/", "b/", "--", sys.executable), "several prefixes need --batch and a command"),
+        (("a/", "--batch", "echo", "hi"), "put -- before it: -- echo hi"),
+        (("a/", "b/", "--batch", "--from", "7.2", "--", sys.executable), "--from takes a revision"),
+    ],
+)
+def test_several_prefixes_need_a_batch_and_a_revision(cloudctl, words, message):
+    done = cloudctl("watch", *words)
+    assert (done.status, message in done.err) == (2, True)
 
 
 # --retry, and outages
