@@ -26,9 +26,11 @@ back.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import aclosing, suppress
 from math import inf
+from typing import NamedTuple
 
 from attrs import define, evolve, field, frozen
 
@@ -49,6 +51,22 @@ LAPSED_FAULT = "this setting now expires. Put it without a TTL or a lease, or de
 
 # Gets a key that has had an event, and its value if it now expires and is no lock, or else None.
 NewsTest = Callable[[str, bytes | None], bool]
+
+
+class SettingsId(NamedTuple):
+    """The parts of a ``PrefixState.id``."""
+
+    written_at: int
+    key_count: int
+
+    @classmethod
+    def parse(cls, text: str) -> SettingsId | None:
+        """Return None if the id is empty or malformed, as one from a stored key can be."""
+        match = re.fullmatch(r"([0-9]{1,20}):([0-9]{1,20})", text)
+        return cls(int(match[1]), int(match[2])) if match else None
+
+    def __str__(self) -> str:
+        return f"{self.written_at}:{self.key_count}"
 
 
 @frozen
@@ -75,7 +93,7 @@ class PrefixState:
         raises ``written_at``, and a delete lowers the number of keys. Equal states can still have
         different ids, because an undo writes the old values at a new revision.
         """
-        return f"{self.written_at}:{sum(map(len, self.values.values()))}"
+        return str(SettingsId(self.written_at, sum(map(len, self.values.values()))))
 
     def has_keys_of(self, other: PrefixState) -> bool:
         """Return whether both states have the same permanent values, and the same lapsed keys."""

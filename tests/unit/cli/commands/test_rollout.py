@@ -1,14 +1,12 @@
 """``rollout``, and the remark of ``status``, against the real routes. The tests write the records."""
 
 import json
-import re
 import sys
 
 import pytest
 from attrs import frozen
 from twisted.internet.defer import Deferred
 
-from minicloud.cli.display.suggestions import quoted
 from minicloud.client import TwistedClient
 from tests.support.scripted_servers import Network, document, member, members
 from tests.unit.cli.in_process import SERVER, Cloudctl
@@ -177,16 +175,7 @@ def test_a_crash_is_named_and_may_fail_a_wait_at_its_end(records, cloudctl, cras
     assert b"crashed" in done.out
 
 
-def test_the_way_back_is_a_command_for_each_folder(records: Records, cloudctl: Cloudctl) -> None:
-    prefixes = ["shop/", "my shop/", "shop/db.", ""]
-    records.now("web1", "failed", **FAILED | CONFIRMED, prefixes=prefixes, passed_read_revision=1)
-    done = cloudctl("rollout", "shop", "-o", "json")
-    commands = re.findall(r"shop: to go back to the last good settings: (cloudctl .* --at \d+)", done.err)
-    assert commands == ["cloudctl undo --prefix shop/ --at 1", f"cloudctl undo --prefix {quoted('my shop/')} --at 1"]
-    assert (done.status, b"undo" in done.out) == (4, False)
-
-
-def test_a_lapsed_key_is_named_instead_of_a_way_back(records: Records, cloudctl: Cloudctl) -> None:
+def test_a_lapsed_key_is_named_and_gets_no_undo(records: Records, cloudctl: Cloudctl) -> None:
     lapsed = {"lapsed_keys": ["shop/pool"], "reason": "'shop/pool' now \x1b[1mexpires", "passed_read_revision": 1}
     records.now("web1", "refused", **FAILED | CONFIRMED | lapsed)
     done = cloudctl("rollout", "shop")
@@ -390,6 +379,11 @@ def test_a_wait_lasts_through_an_outage(records: Records, network: Network, clou
         ("rollout", "shop/"),
         ("rollout", "--expect", "3"),
         ("rollout", "--forget", "web1"),
+        ("rollout", "shop", "blog", "--forget", "web1"),
+        ("rollout", "shop=2", "--forget", "web1"),
+        ("rollout", "shop", "blog/"),
+        ("rollout", "=2"),
+        ("rollout", "shop=2", "shop=3"),
         ("rollout", "shop", "--forget", "web1", "--wait", "1m"),
         ("run", "shop/", "--service", "shop/", "--", "python"),
         ("run", "shop/", "--service", "x" * 600, "--", "python"),

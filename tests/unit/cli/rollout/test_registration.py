@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from minicloud.cli.rollout import registration
+from minicloud.cli.rollout.changes import query_of
 from minicloud.cli.rollout.overview import LOST, RolloutResult, ServiceOverview, services_in
-from minicloud.cli.rollout.way_back import last_good
 from minicloud.client.services.records import LAST_TTL_S
 from tests.unit.cli.rollout.simulated_service import (
     CRASH,
@@ -317,12 +317,12 @@ def test_an_instance_that_stops_ends_the_crash_of_a_slower_one(world, one) -> No
     assert (service_of(world).result, service_of(world).needs_attention) == (RolloutResult.EMPTY, False)
 
 
-# The way back
+# The changes that are listed
 
 
-def value_to_go_back_to(world: SimulatedService) -> str | None:
-    good = last_good(service_of(world))
-    return good and [entry.value.decode() for entry in world.store.history if entry.revision <= good.revision][-1]
+def listed_values(world: SimulatedService) -> list[str] | None:
+    query = query_of(service_of(world))
+    return query and [entry.value.decode() for entry in world.store.history if entry.revision > query.since]
 
 
 def change(world: SimulatedService, value: str, seconds: int = 20) -> None:
@@ -330,9 +330,9 @@ def change(world: SimulatedService, value: str, seconds: int = 20) -> None:
     world.run(seconds)
 
 
-@pytest.mark.parametrize("bad", [ENDS, INVALID, ENDS_LATE])
+@pytest.mark.parametrize("bad", [ENDS, INVALID])
 @pytest.mark.parametrize("before", ["nothing", "a killed process", "a lost instance", "a corrected crash loop"])
-def test_the_way_back_keeps_the_last_good_change(world, one, before, bad) -> None:
+def test_a_failure_lists_only_the_changes_after_the_last_good_one(world, one, before, bad) -> None:
     one.is_restarted = True
     if before == "a killed process":
         crash(one)
@@ -345,34 +345,8 @@ def test_the_way_back_keeps_the_last_good_change(world, one, before, bad) -> Non
         world.put("corrected")
     world.run(EXPIRY_S)
     change(world, "last good")
-    assert value_to_go_back_to(world) is None
+    assert listed_values(world) is None
     change(world, bad, 50)
-    assert value_to_go_back_to(world) == "last good"
+    assert listed_values(world) == [bad]
     change(world, f"{bad}, too", 60)
-    assert value_to_go_back_to(world) == "last good"
-
-
-def test_one_killed_process_offers_no_way_back_beside_a_healthy_one(world, one) -> None:
-    world.add()
-    change(world, "second", 40)
-    crash(one)
-    assert (crash_of(world)["good_revision"] > 0, value_to_go_back_to(world)) == (True, None)
-
-
-def test_the_way_back_is_unknown_if_the_good_settings_have_only_passed_elsewhere(world, one) -> None:
-    change(world, ENDS_LATE)
-    world.put("corrected")
-    one.start()
-    world.run(20)
-    one.stop()
-    world.run(5)
-    world.put(f"{ENDS_LATE} again")
-    one.start()
-    world.run(20)
-    assert (service_of(world).crash.instance, value_to_go_back_to(world)) == (one.name, None)
-
-
-def test_a_crash_is_reported_without_a_way_back_if_the_history_lacks_it(world, one) -> None:
-    world.store.keeps_history = False
-    change(world, ENDS_LATE)
-    assert (service_of(world).crash.instance, value_to_go_back_to(world)) == (one.name, None)
+    assert listed_values(world) == [bad, f"{bad}, too"]

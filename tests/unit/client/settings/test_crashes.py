@@ -2,24 +2,16 @@
 
 import asyncio
 import json
+import time
 from contextlib import suppress
 
 import pytest
-from msgspec.structs import replace
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
 
-from minicloud.client import InvalidSettings, TwistedClient
-from minicloud.client.services.crashes import (
-    AFTER_START_S,
-    Crash,
-    CrashReport,
-    SettingsRead,
-    good_revision,
-    write_crash,
-)
-from minicloud.client.services.prefix_reader import PrefixReader, PrefixState
-from minicloud.client.session import session_of
-from tests.support.scripted_servers import Network, silence
+from minicloud.client import InvalidSettings
+from minicloud.client.services.crashes import AFTER_START_S, Crash, write_crash
+from minicloud.client.services.prefix_reader import PrefixReader, SettingsId
+from tests.support.scripted_servers import Network
 from tests.unit.client.settings.program import Program, Shop
 
 pytestmark = pytest.mark.medium
@@ -79,11 +71,30 @@ def test_crashes_form_a_series(program: Program) -> None:
     assert seen == [(1, False, first), (1, True, first), (2, False, first), (2, True, first)]
 
 
+def test_a_crash_has_the_time_of_the_first_one_with_its_settings(program: Program, monkeypatch) -> None:
+    times = []
+    for now, change in ((1000.2, None), (1010.0, None), (1020.0, {"a/port": 2})):
+        monkeypatch.setattr(time, "time", lambda now=now: now)
+        if change:
+            program.write(change)
+        end_block_with(program, ValueError())
+        times.append(last_keys(program)[0]["began_at"])
+    assert times == [1001, 1001, 1020]
+
+
+@pytest.mark.parametrize(
+    "text", ["", "14", "14:", "14:3:1", "-1:3", "\N{SUPERSCRIPT TWO}:3", "9" * 5000 + ":3"], ids=len
+)
+def test_a_malformed_id_in_a_stored_crash_counts_as_unknown(text: str) -> None:
+    assert (SettingsId.parse("14:3"), SettingsId.parse(text)) == ((14, 3), None)
+    crash = Crash(instance="a", prefixes=("a/",), reason="why", revision=14, settings_id=text)
+    assert (crash.had_settings(14, "14:3"), crash.had_settings(15, "15:3")) == (True, False)
+
+
 @pytest.mark.parametrize(("names", "is_repeated"), [("aa", False), ("ab", True), ("abcdefgh", True)])
 def test_crashes_at_the_same_moment_count_once_for_each_instance(program, names, is_repeated) -> None:
     crashes = [Crash(instance=name, prefixes=("a/",), reason="why", revision=1) for name in names]
-    reports = [CrashReport(crash, PrefixState({}, 1, 1), passed_before=None) for crash in crashes]
-    writes = [Deferred.fromCoroutine(write_crash(program.writer, LOCK, report)) for report in reports]
+    writes = [Deferred.fromCoroutine(write_crash(program.writer, LOCK, crash)) for crash in crashes]
 
     async def all_written() -> None:
         await gatherResults(writes)
@@ -112,82 +123,11 @@ def test_invalid_settings_at_the_start_are_a_crash_unless_the_program_goes_on(
     assert found == ([] if is_caught else [("the program ended with InvalidSettings", False)])
 
 
-# The way back
-
-
-def crash_at(revision: int, **fields: object) -> Crash:
-    """Each change is a write, and was last read five revisions later."""
-    usual = {"prefixes": ("a/",), "settings_id": f"{revision}:2", "read_revision": revision + 5}
-    return Crash(instance="a", reason="why", revision=revision, first_revision=revision, **usual | fields)
-
-
-def passed_at(revision: int) -> SettingsRead:
-    return SettingsRead(revision, f"{revision}:2", revision + 5)
-
-
-STORED = crash_at(30, good_revision=15)
-OVER = crash_at(30, good_revision=15, over_revision=42, over_id="40:2")
-GOOD_REVISIONS = {
-    "no stored crash": (None, crash_at(30), passed_at(20), 25),
-    "nothing is known": (None, crash_at(30), None, 0),
-    "other prefixes": (crash_at(30, good_revision=15, prefixes=("b/",)), crash_at(30), None, 0),
-    "older than P": (STORED, crash_at(50), passed_at(40), 45),
-    "older than P, which is a delete": (STORED, crash_at(50), SettingsRead(20, "20:1", 45), 45),
-    "the same settings": (STORED, crash_at(30), None, 15),
-    "the same settings, and a higher P": (STORED, crash_at(30), passed_at(20), 25),
-    "the same settings, and a lower P": (STORED, crash_at(30), passed_at(5), 15),
-    "the same settings, and P is of the series": (replace(STORED, first_revision=20), crash_at(30), passed_at(20), 15),
-    "a single crash with P": (STORED, crash_at(40), passed_at(30), 0),
-    "a repeated crash with P": (replace(STORED, is_repeated=True), crash_at(40), passed_at(30), 15),
-    "over before these settings came": (OVER, crash_at(50), None, 0),
-    "over before a delete": (OVER, crash_at(40, settings_id="40:1", read_revision=55), None, 0),
-    "over only by these settings": (OVER, crash_at(40), None, 15),
-    "over, and a write without an effect since": (OVER, crash_at(40, settings_id="44:2"), None, 15),
-    "a further change": (STORED, crash_at(40), None, 15),
-}
-
-
-@pytest.mark.parametrize("what", GOOD_REVISIONS)
-def test_the_stored_crash_and_the_last_other_settings_decide_the_good_revision(what: str) -> None:
-    *known, expected = GOOD_REVISIONS[what]
-    assert good_revision(*known) == expected
+# The last settings that have passed
 
 
 def values_at(program: Program, revision: int) -> dict[str, bytes]:
     return program.network.result(PrefixReader(program.writer, ["a/"]).read_at(revision)).values["a/"]
-
-
-def crash_after(program: Program, *changes: dict[str, object]) -> dict:
-    settings = program.start(service="shop")
-    for change in changes:
-        program.write(change)
-    program.network.result(settings.__aexit__(ValueError, ValueError(), None))
-    (crash,) = last_keys(program)
-    return crash
-
-
-def test_a_crash_names_a_read_after_the_last_good_delete(program: Program) -> None:
-    program.write({"a/password": "old"})
-    crash = crash_after(program, {"a/password": None}, {"a/port": 2}, {"a/unknown": 1})
-    assert values_at(program, crash["good_revision"]) == {"a/port": b"1"}
-
-
-def test_if_going_back_has_not_helped_the_good_revision_is_unknown(program: Program) -> None:
-    assert crash_after(program, {"a/port": 2})["good_revision"] > 0
-    program.write({"a/port": 1})
-    assert crash_after(program)["good_revision"] == 0
-
-
-def test_a_crash_is_reported_although_the_history_does_not_respond(program: Program, monkeypatch) -> None:
-    pages = TwistedClient.pages
-
-    def pages_without_history(client, prefix, *, at=None):
-        return pages(client if at is None else silent.with_timeout(session_of(client).timeout_s), prefix, at=at)
-
-    program.network.serve("silent:9001", always=silence)
-    silent = program.network.client("silent:9001")
-    monkeypatch.setattr(TwistedClient, "pages", pages_without_history)
-    assert (crash_after(program, {"a/port": 2})["good_revision"], program.records()) == (0, [])
 
 
 @pytest.mark.parametrize(("port", "state"), [("8o", "refused"), (0, "failed")])
@@ -234,7 +174,9 @@ def test_only_later_settings_of_its_prefixes_end_a_crash(program: Program, prefi
 
 def test_a_restart_after_a_delete_does_not_end_its_crash(program: Program) -> None:
     program.write({"a/password": "old"})
-    crash_after(program, {"a/password": None})
+    settings = program.start(service="shop")
+    program.write({"a/password": None})
+    program.network.result(settings.__aexit__(ValueError, ValueError(), None))
     program.network.result(program.start(service="shop").close())
     assert last_keys(program)[0]["over_revision"] == 0
 
@@ -243,8 +185,15 @@ def test_a_program_that_stops_ends_the_crash_of_a_slower_one(program: Program) -
     old = program.network.result(PrefixReader(program.writer, ["a/"]).read())
     settings = program.start(service="shop")
     program.write({"a/port": 2})
-    crash = crash_at(old.written_at, settings_id=old.id, read_revision=old.revision)
-    program.network.result(write_crash(program.writer, LOCK, CrashReport(crash, old, passed_before=None)))
+    crash = Crash(
+        instance="a",
+        prefixes=("a/",),
+        reason="why",
+        revision=old.written_at,
+        settings_id=old.id,
+        read_revision=old.revision,
+    )
+    program.network.result(write_crash(program.writer, LOCK, crash))
     program.network.result(settings.close())
     (stored,) = last_keys(program)
     assert (stored["over_revision"] > 0, stored["left_s"] > 86000) == (True, True)
