@@ -28,7 +28,9 @@ class LeaderPrecondition:
     run: Callable[[], CheckFailed | None]
     read_keys: Collection[str]
     written_keys: Collection[str]
-    covers_all_keys: bool = False  # Whether the condition depends on every key, and the command may change every key.
+    # Whether the condition depends on keys that cannot be listed, such as any new key in a folder,
+    # or the command may change such keys.
+    covers_all_keys: bool = False
 
 
 @define
