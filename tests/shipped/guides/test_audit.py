@@ -41,6 +41,7 @@ def copy_with_rsync(folder):
         authorize_backup_machine(folder / host)
     done = copy_audit_log(folder)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")  # cron would mail any output
+    assert [path for path in folder.glob("archive/**/") if path.stat().st_mode & 0o077] == []
 
 
 def copy_with_powershell(folder):
