@@ -12,7 +12,7 @@ import pytest
 
 from minicloud.common.addresses import Address
 from minicloud.config import Settings
-from minicloud.service.audit_thread import AuditThread
+from minicloud.service.audit_thread import AuditThread, note_run_without_audit_log
 from minicloud.service.data_folder import with_data_folder
 
 REACTOR = SimpleNamespace(seconds=time.monotonic, callFromThread=lambda *_: None)
@@ -75,6 +75,18 @@ def test_one_gap_stands_for_the_reads_that_restarts_have_lost(tmp_path):
     gap, *others = accesses(tmp_path)
     assert (gap["action"], [line["key"] for line in others]) == ("gap", ["a", "b"])
     assert gap["from"] <= gap["to"] <= others[0]["time"]
+
+
+def test_one_gap_stands_for_the_runs_without_an_audit_log_between_two_with_one(tmp_path, monkeypatch):
+    note_run_without_audit_log(tmp_path)
+    run(tmp_path, "a")
+    for time_s in (1_700_000_000, 1_700_000_100):
+        with monkeypatch.context() as patch:
+            patch.setattr(time, "time", lambda time_s=time_s: time_s)
+            note_run_without_audit_log(tmp_path)
+    run(tmp_path, "b")
+    run(tmp_path, "c")
+    assert [line.get("key") or line["from"] for line in accesses(tmp_path)] == ["a", "2023-11-14T22:13:20.000Z", *"bc"]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot delete a folder that is in use")
