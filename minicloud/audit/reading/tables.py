@@ -8,7 +8,6 @@ several times as slowly.
 
 from __future__ import annotations
 
-import sqlite3
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
@@ -43,6 +42,8 @@ class Tables:
 
     def __init__(self, cluster_of: Callable[[int], str]) -> None:
         """``cluster_of`` takes a segment's number. It is called only after all lines were added."""
+        import sqlite3  # A Python can be built without it, and 'audit --help' must still work.
+
         self._database = sqlite3.connect("")
         self._database.executescript(f"PRAGMA cache_size = -{CACHE_KIB}; {_SCHEMA}")
         self._database.create_function("cluster_of", 1, cluster_of)

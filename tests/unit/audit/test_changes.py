@@ -162,8 +162,26 @@ def test_keys_and_notes_stay_text(command):
 @pytest.mark.parametrize("command", [lambda key: c.Put(key, b"1"), c.Forget])
 def test_a_token_secret_is_masked_in_keys_and_notes(command):
     secret, harmless = "mc_" + "5f" * 32, "mc_" + "5" * 63
-    (line,) = Applier().apply(command(f"{harmless}/a&token={secret}_17"), note=f"{secret} {secret}")
-    assert (line["key"], line["note"]) == (f"{harmless}/a&token=mc_…_17", "mc_… mc_…")
+    (line,) = Applier().apply(command(f"{harmless}/a-{secret}_17"), note=f"{secret} {secret}")
+    assert (line["key"], line["note"]) == (f"{harmless}/a-mc_…_17", "mc_… mc_…")
+
+
+@pytest.mark.parametrize("command", [lambda name: c.Put(name, b"1"), c.Forget, lambda name: c.Forget(name, True)])
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [
+        ("a?token=secret", "a?token=…"),
+        ('a"\\&token=se"cret\\', 'a"\\&token=…'),
+        ("a;token=secret&token=secret", "a;token=…"),
+        *((name, name) for name in ("a?token=", "token=a", "a/token=b", "a?mytoken=b", "a&id=7")),
+    ],
+)
+def test_a_name_is_cut_after_a_token_parameter(command, name, shown):
+    note = '"key":"?token=stays'
+    with capturedLogs() as events:
+        (line,) = Applier().apply(command(name), note=note)
+    assert (line.get("key") or line["prefix"], line["note"]) == (shown, note)
+    assert not any("secret" in formatEvent(event) for event in events)
 
 
 def test_members_have_the_author_and_the_time_of_their_configuration():

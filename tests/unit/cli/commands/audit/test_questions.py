@@ -1,5 +1,7 @@
 """Questions about folders, unknown names, ``auth_reads`` and the runs of a pipeline."""
 
+import sys
+
 import pytest
 
 from tests.support.audit_archives import KEY, ClusterFiles, NodeFiles, at, column, has_note
@@ -68,6 +70,28 @@ def test_an_unknown_name_still_gets_its_answer_and_6_wins(lone, ask):
     assert answer["missing"] and has_note(answer, "No line names")
 
 
+def test_a_change_whose_key_was_cut_counts_for_each_key_that_it_might_mean(lone, ask):
+    lone.put(1, "hook?token=…")
+    lone.put(2, "hook…")
+    assert column(ask(key="hook?token=abc")["changes"], "key") == ["hook?token=…"]
+    assert ask(key="hook")["changes"] == ask(key="hooks")["changes"] == []
+
+
+def test_a_note_explains_a_listed_read_that_is_older_than_the_period(lone, ask):
+    lone.nodes[0].access(50, "bob", key=KEY)
+    lone.nodes[0].access(50, "eve", "write")
+    for question in ({"key": KEY}, {"by": "bob"}, {}):
+        explained = [has_note(ask(since=since, **question), "hour before the period") for since in (50, 51, 110)]
+        assert explained == [False, True, False]
+    assert not any(has_note(ask(since=51, **other), "hour") for other in ({"key": "other"}, {"by": "eve"}))
+
+
+def test_a_python_without_sqlite_gets_one_line(lone, cloudctl, archive, monkeypatch):
+    monkeypatch.setitem(sys.modules, "sqlite3", None)
+    result = cloudctl("audit", str(archive))
+    assert (result.status, result.err.count("\n")) == (1, 1) and "sqlite3" in result.err
+
+
 @pytest.fixture
 def warns(ask):
     return lambda **period: has_note(ask(key=KEY, **period), "Everybody could read")
@@ -80,8 +104,15 @@ def test_everybody_could_read_only_while_a_process_lacked_auth_reads(archive, wa
     assert warns(since=500)
     cluster.nodes[1].run(20, auth_reads=True)
     assert [warns(), warns(until=10), warns(since=14, until=15), warns(since=21)] == [True, False, True, False]
+
+
+def test_missing_lines_cast_no_doubt_on_the_starts_that_show_auth_reads(archive, ask):
+    cluster = ClusterFiles(archive, has_ids=True)
+    cluster.put(1, KEY)
     cluster.nodes[2].file("access").unlink()
-    assert warns(since=21)
+    assert ask(key=KEY)["notes"] == ["These files show that auth_reads was on. For what is missing, that is unknown."]
+    cluster.nodes[1].run(10, auth_reads=False)
+    assert ask(key=KEY)["notes"] == ["Everybody could read the key, unless auth_reads was on."]
 
 
 def test_an_older_process_may_have_lacked_auth_reads_until_its_upgrade_or_removal(cluster, warns):
