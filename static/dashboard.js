@@ -10,7 +10,7 @@ import { checkForNews } from "./lists/news.js";
 import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
 import { startNavigation } from "./navigation.js";
-import { startRights } from "./rights.js";
+import { checkRights, startRights } from "./rights.js";
 import { startAfterSave } from "./services/after-save.js";
 import { startServices } from "./services/view.js";
 import { showSignInIfRequired } from "./sign-in.js";
@@ -39,6 +39,7 @@ startFeed({
     keys.onCluster(state);
     services.onCluster(state);
     checkForNews(state);
+    checkRights();
   },
   onResponse: live.responded,
   onFailure: live.failed,

@@ -1,7 +1,7 @@
 // What the token may do, so that the page offers nothing else. Without a valid token it offers everything, and asks for one when needed.
 
 import { isRequestError, isUnauthorized, onRefusal, readRightsOf, token } from "./api.js";
-import { onClick } from "./dom.js";
+import { $, onClick } from "./dom.js";
 
 /** The shortest time between two reads of one token's rights. */
 const PAUSE_MS = 5000;
@@ -19,6 +19,9 @@ let isNewToken = true;
 /** The rights of the last token that the node has accepted, or null. */
 let accepted = null;
 const listeners = [];
+/** The JSON of the last response of /rights. */
+let lastResponse = "";
+let checkedAt = -Infinity;
 
 export function startRights() {
   token.onSet(() => {
@@ -35,13 +38,30 @@ function loadAfterPause() {
   timer ||= setTimeout(load, readAt + PAUSE_MS - performance.now());
 }
 
+/**
+ * Finds out whether the token was revoked or edited. Call it regularly.
+ * Cluster and Services need this, because they may send no request that the node would refuse.
+ */
+export async function checkRights() {
+  const isDue = performance.now() >= Math.max(readAt, checkedAt) + PAUSE_MS;
+  if (!isDue || token.get() === "" || isTokenRejected() || ($("cluster").hidden && $("services").hidden)) return;
+  checkedAt = performance.now();
+  try {
+    if (JSON.stringify(await readRightsOf(token.get(), "rights?uncounted")) !== lastResponse) loadAfterPause();
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    if (isUnauthorized(error)) loadAfterPause();
+  }
+}
+
 async function load() {
   const [own, sent] = [(reads += 1), token.get()];
   clearTimeout(timer);
   [timer, readAt] = [0, performance.now()];
-  let [found, hasFailed] = [UNKNOWN, false];
+  let [found, response, hasFailed] = [UNKNOWN, "", false];
   try {
     found = await readRightsOf(sent);
+    response = JSON.stringify(found);
     if (found.prefixes?.length > 0) found.readsAllKeys = await mayListAllKeys(sent);
   } catch (error) {
     if (!isRequestError(error)) throw error;
@@ -50,6 +70,7 @@ async function load() {
   }
   if (own !== reads || token.get() !== sent) return;
   if (hasFailed) loadAfterPause();
+  else lastResponse = response;
   const rights = { ...UNKNOWN, ...found };
   // The listeners repeat their requests, which could be refused again.
   if (!isNewToken && (hasFailed || JSON.stringify(rights) === JSON.stringify(current))) return;

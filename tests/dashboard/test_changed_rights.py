@@ -26,6 +26,11 @@ HOLD_READS_OF_RIGHTS = """{
     window.held = [];
     window.setTimeout = (act, ms) => (act.name === "load" ? -held.push({act, ms}) : setTimeout(act, ms));
 }"""
+HOLD_CHECKS_OF_RIGHTS = """{
+    const {fetch} = window;
+    window.fetch = (path, options) => (path === "rights?uncounted" ? new Promise(() => {}) : fetch(path, options));
+}"""
+"""The page then learns of an edit only from a refusal."""
 BE_REFUSED = """import(new URL("api.js", document.querySelector("script[type=module]").src))
     .then(({getJson}) => getJson("kv/other"))
     .catch(({status}) => status)"""
@@ -79,10 +84,28 @@ async def test_only_the_service_whose_right_is_lost_is_unknown(node: Node, brows
     page = (await open_view(browser, node, "services", token)).page
     page.expect_errors("status of 403")
     await page.until_text("services-mark", "2")
+    await page.evaluate(HOLD_CHECKS_OF_RIGHTS)
     await edit_token(page, node, remove_prefixes=["rollout/shop/"])
     await page.until_text("services-mark", "1?")
     await ServicesPage(page).until_heads(["blog", "Failed", "0 of 1 current"])
     assert await page.text("services-message") == UNKNOWN
+
+
+@pytest_twisted.ensureDeferred
+async def test_services_and_cluster_notice_a_changed_token_without_a_refusal(node: Node, browser: Browser) -> None:
+    publish(node, "shop", "a", record())
+    page = (await open_view(browser, node, "cluster", new_token(node, name="old", prefixes=["shop/"]))).page
+    page.expect_errors("status of 401")
+    await page.until_text("token-state", "old")
+    send(node, "DELETE", "/tokens/old")
+    await skip_time(page, PAUSE_S)
+    await page.until_text("token-state", "(rejected)")
+
+    await KeysPage(page).switch_token(new_token(node, name="dev", prefixes=["shop/"]))
+    await page.click("to-services")
+    await page.until_text("no-services-title", "Your token may not read any service")
+    await edit_token(page, node, add_prefixes=["rollout/"])
+    await page.until_text("services-count", "1 of 1 up to date")
 
 
 @pytest_twisted.ensureDeferred
