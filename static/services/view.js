@@ -88,6 +88,11 @@ export function knownServices() {
   return services;
 }
 
+/** Returns the known services, and the time at which their records had the ages that they give. */
+export function lastRead() {
+  return { services, readAt: agesKnownAt };
+}
+
 /**
  * For a short time, reads the records as often as the Services view does.
  * @param {() => boolean} areWanted

@@ -714,7 +714,7 @@ async def test_both_views_follow_the_health_after_the_trial(node: Node, browser:
 
 
 @pytest_twisted.ensureDeferred
-async def test_a_silent_instance_keeps_a_save_amber(node: Node, browser: Browser) -> None:
+async def test_a_silent_instance_keeps_a_save_amber_and_then_grey(node: Node, browser: Browser) -> None:
     keys = await open_pool(browser, node)
     publish(node, "shop", "a", OLD)
     publish(node, "shop", "b", OLD, ttl_s=44)
@@ -724,6 +724,13 @@ async def test_a_silent_instance_keeps_a_save_amber(node: Node, browser: Browser
     text = "shop: Not up to date, 1 of 2 instances that report are current. No report has arrived for 15 s or longer."
     await until_remarks(keys.page, ["warn", text])
     assert await level_of(keys.page, "key-services") == "warn"
+
+    publish(node, "shop", "b", OLD, ttl_s=1)
+    await skip_time(keys.page, 44)
+    await keys.page.until_text("key-remarks", "shop: b stopped reporting without confirming this save.")
+    assert await level_of(keys.page, "key-services") == "none"
+    await confirm(keys.page, node, revision, "ab")
+    await until_remarks(keys.page, up_to_date(2))
 
 
 @pytest_twisted.ensureDeferred

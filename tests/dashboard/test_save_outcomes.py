@@ -27,6 +27,7 @@ Records = list[dict[str, Any]]
 CURRENT: dict[str, Any] = dict.fromkeys(("revision", "newest_revision", "applied_revision"), SAVED_AT)
 OLD = {"checked_revision": SAVED_AT - 1}
 SILENT = {"expires_in_s": 45}
+EXPIRING = {"expires_in_s": 3}
 STOPPED = {"state": InstanceState.STOPPED}
 STARTING = {"state": InstanceState.STARTING}
 ON_TRIAL = {"state": InstanceState.ON_TRIAL}
@@ -49,6 +50,9 @@ WARNS = "warn: shop warns: 'shop/pool' is odd"
 WAITS = "none: Waiting for shop…"
 UNREAD = "none: The services cannot be read just now, so their state is unknown."
 GONE = "none: shop: no instance reports any more."
+B_VANISHED = (
+    "none: shop: b stopped reporting without confirming this save. It may have ended, or may be frozen or cut off."
+)
 INVALID = "Still serves with earlier settings. The newest are invalid: 'shop/pool' is wrong"
 IS_SILENT = "No report has arrived for 15 s or longer."
 IS_LOST = "It has ended without a word, or is cut off. Revision 12 may still run there."
@@ -272,6 +276,23 @@ OUTCOMES = {
         [], {1: [LOST_B]}, [f"warn: shop: Not up to date, 0 of 1 current, 1 lost with revision 12. {IS_LOST}"]
     ),
     "lost, and back": Outcome([*ONE, LOST_B], {10: [*shop(a=CURRENT, b=CURRENT), LOST_B]}, [up_to_date(2)]),
+    # Instances that vanish
+    "frozen": Outcome(TWO, {50: shop(a=CURRENT, b=OLD | EXPIRING), 55: shop(a=CURRENT)}, [GREY, B_VANISHED]),
+    "frozen in on_change": Outcome(TWO, {10: shop(a=CURRENT, b=WAITING), 70: shop(a=CURRENT)}, [GREY, B_VANISHED]),
+    "expired before the first read": Outcome(shop(a=OLD, b=OLD | EXPIRING), {10: shop(a=CURRENT)}, [GREY, B_VANISHED]),
+    "the only instance is frozen": Outcome(shop(b=OLD), {60: [], 900: []}, [GONE, B_VANISHED]),
+    "frozen, and back": Outcome(TWO, {60: shop(a=CURRENT), 70: shop(a=CURRENT, b=CURRENT)}, [up_to_date(2)]),
+    "frozen, back, and stopped in good order": Outcome(
+        TWO, {60: shop(a=CURRENT), 70: shop(a=CURRENT, b=WAITING), 71: shop(a=CURRENT)}, [up_to_date()]
+    ),
+    "stopped in good order without the save": Outcome(TWO, {10: shop(a=CURRENT), 90: shop(a=CURRENT)}, [up_to_date()]),
+    "killed after it has confirmed the save": Outcome(
+        TWO, {10: shop(a=CURRENT, b=CURRENT), 20: shop(a=CURRENT, b=WAITING), 90: shop(a=CURRENT)}, [up_to_date()]
+    ),
+    "a frozen instance does not read the key": Outcome(
+        shop(a=OLD, b=OLD | {"prefixes": ("blog/",)}), {60: shop(a=CURRENT)}, [up_to_date()]
+    ),
+    "lost, and forgotten": Outcome([*TWO, LOST_B], {60: shop(a=CURRENT)}, [up_to_date()]),
     # Reads that fail
     "unreadable": Outcome(ONE, {10: shop(a=BLAMES_POOL), 11: None}, [UNREAD]),
     "unreadable from the start": Outcome([], {1: None}, [UNREAD]),
@@ -290,7 +311,7 @@ JUDGE = (
         Date.now = () => time;
         window.remarksAfter = (save, before, reads) => {
             const savedAt = time;
-            const outcome = new SaveOutcome(save, servicesIn(before));
+            const outcome = new SaveOutcome(save, {services: servicesIn(before), readAt: time});
             for (const [seconds, items] of reads) {
                 time = savedAt + 1000 * seconds;
                 outcome.update(items && {services: servicesIn(items), readAt: time});
