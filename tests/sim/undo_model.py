@@ -17,7 +17,7 @@ from attrs import define, field
 from minicloud.kv import commands
 from minicloud.kv.history import undo
 from minicloud.kv.history.plans import EditPlan
-from minicloud.kv.history.revision_keys import keys_of_revisions
+from minicloud.kv.history.revision_keys import keys_of_revisions, under_prefix
 from minicloud.kv.history.versions import Version
 from minicloud.kv.store import Store
 from tests.sim.violation import Violation
@@ -66,7 +66,9 @@ class TrueUndo:
     selected_keys: int = 0
     """How many keys the author or the revisions have changed. That decides whether the undo has several steps."""
     moves: set[int] = field(factory=set)
-    """For the undo of a key without a moment: the revisions that a store may take for a move to that key."""
+    """For the undo of a key without a moment: the revisions that a store may take for a move to that key.
+
+    For the undo of revisions under a prefix: those that it may take for a move into the prefix."""
     is_move_known: bool = False
     """Whether a store must still have the versions that show one of these moves."""
 
@@ -95,10 +97,6 @@ def true_undo(
         since = min(revisions) - 1 if at is None else at
 
     true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None, at=at)
-    suspects = _suspected_moves(state.versions, key, at) if is_of_last_change else set()
-    moves = {each for each in suspects if _deletes_as_many_as_it_writes(state, each)}
-    true.moves = moves | {each for each in suspects if not _is_promised_whole(state, each)}
-    true.is_move_known = bool(moves and moves & _suspected_moves(state.promised, key, at))
     has_unknown_revision = not all(_is_promised_whole(state, revision) for revision in revisions)
     for name in keys:
         versions = state.versions.get(name, ())
@@ -119,7 +117,26 @@ def true_undo(
             true.conflicts.add(name)
         elif _content_at(versions, at).value is not None:
             true.skipped.add(name)
+    _note_moves(true, state, since, revisions, prefix, key if is_of_last_change else None)
     return true
+
+
+def _note_moves(
+    true: TrueUndo, state: HistoryState, since: int, revisions: Collection[int], prefix: str, key: str | None
+) -> None:
+    """``key`` is set for the undo of a key's last change."""
+    if key is None and not (revisions and prefix):
+        return
+
+    def suspects_in(versions: Mapping[str, tuple[Version, ...]]) -> set[int]:
+        if key is not None:
+            return _suspected_moves(versions, [key], since)
+        return _suspected_moves(versions, true.wanted, since, from_outside=prefix) & set(revisions)
+
+    suspects = suspects_in(state.versions)
+    moves = {each for each in suspects if _deletes_as_many_as_it_writes(state, each)}
+    true.moves = moves | {each for each in suspects if not _is_promised_whole(state, each)}
+    true.is_move_known = bool(moves and moves & suspects_in(state.promised))
 
 
 def _weigh_lost_writes(
@@ -173,16 +190,22 @@ def _deletes_as_many_as_it_writes(state: HistoryState, revision: int) -> bool:
     return 2 * kinds.count("delete") >= len(kinds)
 
 
-def _suspected_moves(versions: Mapping[str, tuple[Version, ...]], key: str, at: int) -> set[int]:
-    """Return the revisions after ``at`` that gave a key the value of a key that they deleted."""
+def _suspected_moves(
+    versions: Mapping[str, tuple[Version, ...]], keys: Collection[str], at: int, from_outside: str | None = None
+) -> set[int]:
+    """Return the revisions after ``at`` that gave one of the keys the value of a key that they deleted."""
     deleted = {
         (later.revision, earlier.value)
-        for each in versions.values()
+        for name, each in versions.items()
+        if from_outside is None or not name.startswith(from_outside)
         for earlier, later in pairwise(each)
         if later.kind == "delete" and earlier.value is not None
     }
     return {
-        each.revision for each in versions.get(key, ()) if each.revision > at and (each.revision, each.value) in deleted
+        each.revision
+        for key in keys
+        for each in versions.get(key, ())
+        if each.revision > at and (each.revision, each.value) in deleted
     }
 
 
@@ -268,6 +291,8 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
     elif kind == "revisions":
         asked = {"revisions": {revision + 1, revision + random.randint(1, 3)}}
         plan = finish(undo.undo_revisions(store, finish(keys_of_revisions(store, asked["revisions"]))))
+        if prefix:
+            _check_revisions_under(store, model, asked["revisions"], prefix)
     elif kind == "key":
         asked = {"key": key}
         plan = undo.undo_key(store, key, None)
@@ -281,6 +306,18 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
             found = finish(undo.move_after(store, key, plan.at))
             if found not in true.moves and (found is not None or true.is_move_known):
                 raise Violation(TRUE_UNDO, f"the undo of {asked} finds a move at {found}, but {true} is right")
+
+
+def _check_revisions_under(store: Store, model: Model, revisions: set[int], prefix: str) -> None:
+    asked = {"revisions": revisions, "prefix": prefix}
+    found = finish(under_prefix(store, finish(keys_of_revisions(store, revisions)), prefix))
+    plan = finish(undo.undo_revisions(store, found))
+    true = true_undo(model, store.applied_index, **asked)
+    _check_plan(plan, true, asked)
+    move = finish(undo.move_into(store, prefix, plan, revisions))
+    misses_a_move = move is None and true.is_move_known and len(plan.edits) == len(true.wanted)
+    if misses_a_move or (move is not None and move[1] not in true.moves):
+        raise Violation(TRUE_UNDO, f"the undo of {asked} finds the move {move}, but {true} is right")
 
 
 def _check_plan(plan: EditPlan, true: TrueUndo, asked: object) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from attrs import define
+from attrs import define, evolve
 
 from minicloud.kv.history.reads import KnownKey, Steps, complete_since, key_slices
 from minicloud.kv.ranges import KeyRange
@@ -60,6 +60,31 @@ def keys_of_revisions(store: Store, revisions: Iterable[int]) -> Steps[RevisionK
     )
 
 
+def under_prefix(store: Store, found: RevisionKeys, prefix: str) -> Steps[RevisionKeys]:
+    """Narrow ``found`` down to what the revisions did under a prefix.
+
+    If the history lacks changes of a revision, but cannot have lost any under the prefix, the
+    missing changes belong to other keys. The revision then counts as known.
+    """
+    start = bisect_left(found.keys, prefix)
+    end = bisect_right(found.keys, prefix, lo=start, key=lambda key: key[: len(prefix)])
+    inside = yield from _search(store, found.revisions, prefix)
+    lost_deletes_through = complete_since(store, prefix, is_prefix=True).revision
+    intact = {each for each in inside.never_lost if each > lost_deletes_through}
+    # The versions of a restore do not count their keys, and are missing from ``found.keys``.
+    intact -= {each for each, count in inside.expected_counts.items() if count == 0}
+    unproven = [each for each in found.unproven_revisions if each not in intact]
+    unknown = [each for each in found.unknown_revisions if each not in intact]
+    return evolve(
+        found,
+        keys=found.keys[start:end],
+        unknown_revisions=unknown,
+        empty_revisions=sorted(found.revisions - inside.expected_counts.keys() - set(unknown)),
+        unproven_revisions=unproven,
+        doubtful=(yield from _keys_that_may_have_lost(store, prefix, unknown)) if unknown and found.doubtful else [],
+    )
+
+
 class _Found(NamedTuple):
     """What the kept versions say about some revisions."""
 
@@ -69,13 +94,13 @@ class _Found(NamedTuple):
     never_lost: list[int]  # The revisions at which none of the searched keys can have dropped a version, in order.
 
 
-def _search(store: Store, wanted: frozenset[int]) -> Steps[_Found]:
-    """Read the versions of all keys, or until all changes of the revisions are found."""
+def _search(store: Store, wanted: frozenset[int], prefix: str = "") -> Steps[_Found]:
+    """Read the versions under a prefix, or until all changes of the revisions are found."""
     keys: list[str] = []
     expected_counts: dict[int, int] = {}
     found_counts = Counter[int]()
     never_lost = sorted(wanted)
-    for found in key_slices(store, KeyRange()):
+    for found in key_slices(store, KeyRange(prefix)):
         for known in found:
             versions = [version for version in known.versions if version.revision in wanted]
             for version in versions:
@@ -106,13 +131,18 @@ def _doubtful_keys(store: Store, keys: list[str], missing_counts: dict[int, int]
     revisions = sorted(missing_counts)
     doubtful: list[str] = []
     for prefix in dict.fromkeys((folder, "")):
-        doubtful = []
-        for found in key_slices(store, KeyRange(prefix)):
-            doubtful += [known.key for known in found if _may_have_lost(known, revisions)]
-            yield
+        doubtful = yield from _keys_that_may_have_lost(store, prefix, revisions)
         if len(doubtful) >= max(missing_counts.values()):
             break
     return doubtful
+
+
+def _keys_that_may_have_lost(store: Store, prefix: str, revisions: list[int]) -> Steps[list[str]]:
+    keys = []
+    for found in key_slices(store, KeyRange(prefix)):
+        keys += [known.key for known in found if _may_have_lost(known, revisions)]
+        yield
+    return keys
 
 
 def _common_folder(first: str, last: str) -> str:

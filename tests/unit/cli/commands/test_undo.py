@@ -8,7 +8,9 @@ import click
 import pytest
 
 from minicloud.cli.display import output
-from minicloud.kv.commands import Put
+from minicloud.http.problems import Code
+from minicloud.kv.commands import Put, Transaction
+from minicloud.web.rewriting.options import UndoOptions
 from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import simulated_cluster, token_file
 
@@ -333,3 +335,23 @@ def test_a_plain_preview_keeps_its_lines_on_a_terminal(cloudctl, world, terminal
     world.put("k", new.encode())
     cloudctl("undo", "k", "--dry-run", "-o", "plain", on=terminal)
     assert terminal.getvalue() == f"~ k: {new} -> {old}\n"
+
+
+def test_an_undo_of_a_revision_under_a_prefix_says_that_the_other_keys_stay(cloudctl, world):
+    world.apply(Transaction(then=(Put("blog/pool", b"6"), Put("shop/pool", b"x"))))
+    command = ("undo", "--revision", str(world.revision()), "--prefix", "shop/")
+    remark = f"The keys of revision {world.revision()} outside shop/ stay as they are."
+    preview = cloudctl(*command, "--dry-run")
+    assert remark in preview.err and b"shop/pool" in preview.out and b"blog/" not in preview.out
+    assert remark in cloudctl(*command, "--yes").err
+    assert values(cloudctl) == {"blog/pool": "6"}
+    assert cloudctl(*command, "--at", "1").status == cloudctl(*command, "shop/pool").status == 2
+
+
+def test_nodes_that_cannot_undo_a_revision_under_a_prefix_need_an_upgrade(cloudctl, world, monkeypatch):
+    def refuse_like_0_24(options):
+        raise Code.BAD_PARAMETER("expected one of key, revision, revisions, prefix and by")
+
+    monkeypatch.setattr(UndoOptions, "__attrs_post_init__", refuse_like_0_24)
+    refused = cloudctl("undo", "--revision", "1", "--prefix", "shop/", "--yes")
+    assert refused.status != 0 and "the nodes need an upgrade" in refused.err
