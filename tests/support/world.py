@@ -154,9 +154,9 @@ class HttpWorld:
         return response.json["revision"]
 
 
-def new_cluster():
-    """Return three nodes that agree on a leader."""
-    cluster = world_of(snapshot_entries=None, segment_bytes=SEGMENT_BYTES)
+def new_cluster(voters=3):
+    """Return nodes that agree on a leader."""
+    cluster = world_of(voters, snapshot_entries=None, segment_bytes=SEGMENT_BYTES)
     elect(cluster)
     return cluster
 

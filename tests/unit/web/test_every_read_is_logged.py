@@ -1,17 +1,20 @@
 """Whenever a response has a stored value, ``access.jsonl`` has a line that covers the value's key."""
 
+import json
 import re
 from base64 import b64encode
+from functools import cache
 from string import ascii_letters, digits
+from typing import get_args
 
 import pytest
 
-from minicloud.kv.commands import Acquire, Delete, Put, PutMany
-from tests.support.audit_files import lines_in
+from minicloud.kv.commands import Acquire, Delete, Put, PutMany, Verb
 from tests.unit.web.credentials import BEARER
 from tests.unit.web.guarded_routes import CASES, GUARDED, HIDDEN_KEYS, HIDDEN_VALUE, GuardedCluster
+from tests.unit.web.probes import FURTHER_CASES, OPEN, VALUE, cases_of, probes_of, values_in_cases
+from tests.unit.web.route_options import options_of_route
 
-VALUE = b"value-Zq81xw"
 NUMBER = b"739184620"  # The stored number has one more digit, so this is still there after an ``add``.
 HOLDER = b"holder-Kd55v"
 
@@ -32,10 +35,11 @@ OTHER_BYTES = bytes.maketrans(
 """Changes each byte of a value, but leaves a number a number."""
 
 ADVICE = "but the audit log has no line for that: let the route's shows= name the key, see web/shown_keys.py"
+ADVICE_FOR_OPEN = "but the route needs no token: declare Access.READER, with rights= and shows="
 
 
-def new_stage():
-    return GuardedCluster(has_audit_logs=True)
+def new_stage(voters=3):
+    return GuardedCluster(voters, has_audit_logs=True)
 
 
 @pytest.fixture(scope="module")
@@ -70,11 +74,23 @@ def store_values(stage, altered_keys):
 def ask(stage, route, case, altered_keys=()):
     """Return the response, and the lines of its reads."""
     store_values(stage, altered_keys)
+    return send(stage, route.split()[0], case, "follower"), last_reads(stage, "follower")
+
+
+def send(stage, method, case, node):
     request = stage.fill_in(case, "app/", BEARER if case.right in ("all", "backup", "admin") else stage.app)
-    address = f"10.0.{stage.sent // 256}.{stage.sent % 256}"  # No earlier line stands for a new address.
-    response = stage.world.begin(route.split()[0], *request, "follower", address)
-    lines = lines_in(stage.world.audit_files("follower"), "access")
-    return response, [line for line in lines if (line["action"], line["address"]) == ("read", address)]
+    return stage.world.begin(method, *request, node, last_address(stage))
+
+
+def last_address(stage):
+    """Each request comes from a new address, so no earlier line stands for it."""
+    return f"10.0.{stage.sent // 256}.{stage.sent % 256}"
+
+
+def last_reads(stage, node):
+    lines = stage.world.audit_files(node).content("access.jsonl").splitlines()
+    own = [json.loads(line) for line in lines if f'"{last_address(stage)}"'.encode() in line]
+    return [line for line in own if line["action"] == "read"]
 
 
 def covers(line, key):
@@ -107,7 +123,7 @@ def test_a_response_with_a_value_has_a_line(shared_stage, route):
 @pytest.mark.medium
 @pytest.mark.parametrize("route", GUARDED)
 def test_a_response_that_depends_on_a_value_has_a_line(shared_variants, route):
-    """This also finds a part of a value, or a value in a header."""
+    """A follower must write the line, also if it forwards the request."""
     stage, variants = new_variants() if is_disruptive(route) else shared_variants
     has_differed = False
     for case in CASES[route]:
@@ -120,6 +136,75 @@ def test_a_response_that_depends_on_a_value_has_a_line(shared_variants, route):
                     f"the response to {case.target} depends on the value of {keys[0]}, {ADVICE}"
                 )
     assert has_differed or route not in SHOW_VALUES
+
+
+class Twins:
+    """Clusters of one node that get the same requests. Each but the first has other values in some keys."""
+
+    ALTERED_KEYS = ((), ("app/k",), ("app/n", "app/lock", *HIDDEN_KEYS))
+
+    def __init__(self):
+        self.stages = {keys: new_stage(voters=1) for keys in self.ALTERED_KEYS}
+        self.stored_at = None
+
+    def ask(self, method, case):
+        """Return the first cluster's response, and the groups of keys whose values it depends on."""
+        if self.stages[()].state != self.stored_at:
+            for keys, stage in self.stages.items():
+                store_values(stage, keys)
+            self.stored_at = self.stages[()].state
+        responses = {keys: send(stage, method, case, "leader") for keys, stage in self.stages.items()}
+        usual = without_new_secret(responses[()])
+        return responses[()], [keys for keys, response in responses.items() if without_new_secret(response) != usual]
+
+    def has_line_for(self, keys):
+        return any(covers(line, key) for line in last_reads(self.stages[()], "leader") for key in keys)
+
+
+@pytest.fixture(scope="module")
+def shared_twins():
+    """Reads have clusters of their own, whose history stays short."""
+    return cache(lambda is_for_reads: Twins())
+
+
+@pytest.mark.parametrize("route", GUARDED + OPEN)
+def test_every_option_is_in_a_case(route):
+    unused = [option.name for option in options_of_route(route) if not values_in_cases(option)]
+    assert not unused, f"add a request in which {unused[0]} takes effect to FURTHER_CASES in probes.py"
+
+
+def test_every_verb_of_consuls_transactions_is_in_a_case():
+    verbs = {verb for case in cases_of("PUT /v1/txn") for verb in re.findall(r'"Verb":"(.*?)"', case.body.decode())}
+    assert verbs == set(get_args(Verb))
+
+
+@pytest.mark.parametrize("route", GUARDED + OPEN)
+def test_no_option_makes_a_response_depend_on_a_value_without_a_line(shared_twins, route):
+    """This also finds a part of a value, a comparison with it, and a value in a header or an error."""
+    method = route.split()[0]
+    probes = probes_of(route)
+    # Each write makes the simulator's checks slower, so a route with many probes gets new clusters.
+    is_shared = method == "GET" or (len(probes) < 15 and not is_disruptive(route))
+    twins = shared_twins(method == "GET") if is_shared else Twins()
+    advice = ADVICE_FOR_OPEN if route in OPEN else ADVICE
+    has_differed = False
+    for probe in probes:
+        response, shown = twins.ask(method, probe)
+        if probe in FURTHER_CASES.get(route, ()):
+            assert response.code not in (400, 401, 403, 404), f"{probe} tests nothing: {response}"
+        for keys in shown:
+            has_differed = True
+            assert twins.has_line_for(keys), f"the response to {probe} depends on the value of {keys[0]}, {advice}"
+        if route in OPEN:
+            assert b"unnamed" not in response.head + response.body, f"{probe} shows a key, {advice}"
+    assert has_differed or route not in SHOW_VALUES
+
+
+@pytest.mark.parametrize("route", sorted(route for route in SHOW_VALUES if route.startswith("GET")))
+def test_no_header_depends_on_a_value(shared_twins, route):
+    """A HEAD request gets the same headers as a GET, but no line."""
+    for probe in probes_of(route, of_first_case=True):
+        assert not shared_twins(True).ask("HEAD", probe)[1], f"HEAD shows a value to {probe}, without a line"
 
 
 def without_new_secret(response):
