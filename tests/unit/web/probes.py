@@ -9,7 +9,7 @@ from minicloud.web.routing import Access
 from tests.unit.web.backups import with_checksum
 from tests.unit.web.credentials import JSON
 from tests.unit.web.guarded_routes import CASES, DECLARED, GUARDED, NDJSON, RightsCase
-from tests.unit.web.route_options import options_of_route
+from tests.unit.web.route_options import BodyField, options_of_route
 
 VALUE = b"value-Zq81xw"
 """The value of the key ``@k``."""
@@ -54,6 +54,7 @@ FURTHER_CASES = {
     ],
     "POST /apply": [
         case("/apply?prefix=@&allow_empty", "{}"),
+        case("/apply?prefix=&merge&raw_prefix", '{"values":{"@k":"x"},"folders":["@"]}'),
         case(
             "/apply?prefix=&merge&raw_prefix",
             '{"values_base64":{"@k":"eA=="},"flags":{"@k":1},"delete":["@n"],"if_revisions":{"@k":<revision>}}',
@@ -144,9 +145,10 @@ def probes_of(route, of_first_case=False):
 
 def _values_to_try(option, case):
     """A string may name a key that the case does not name, or may be compared with a value."""
-    if option.values_in(case):
-        return option.likely_values([])
-    return [*values_in_cases(option)[:1], *option.likely_values(["@n", VALUE.decode()])]
+    if isinstance(option, BodyField) and option.values_in(case):
+        return option.likely_values([])  # A body has many keys, and each of them is in a case anyway.
+    known = option.values_in(case) or values_in_cases(option)
+    return [*known[:1], *option.likely_values(["@n", VALUE.decode()])]
 
 
 def _has_valid_query(route, probe):
