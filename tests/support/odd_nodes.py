@@ -5,6 +5,7 @@ from contextlib import closing
 from msgspec.structs import replace
 
 from minicloud.kv.commands import Command
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from tests.support.cluster import Cluster
@@ -17,7 +18,9 @@ def write_on_one_node(cluster: Cluster, name: str, *commands: Command) -> None:
     cluster.wait_caught_up()
     node.kill()
     replacements = dict(zip(indexes, commands, strict=True))
-    with closing(Storage.open(RealFiles(cluster.data(name)), node_id=name, new_instance_id=str)) as storage:
+    with closing(
+        Storage.open(RealFiles(cluster.data(name)), node_id=name, new_instance_id=str, keys=NO_KEYS)
+    ) as storage:
         for entry in storage.recovered.entries:
             command = replacements.get(entry.index)
             storage.append([entry if command is None else replace(entry, data=replace(entry.data, command=command))])

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from minicloud.kv.commands import Put
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind, HardState
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.storage import Storage
 from tests.sim.disk import Disk
 from tests.sim.fault_kinds.targets import Undo, machines_for, not_injected, target_of
@@ -197,7 +198,7 @@ def other_cluster(run: Run, fault: Fault) -> Undo:
 def foreign_disk(machine: Machine) -> Disk:
     """Return the disk of that node as a member of another cluster."""
     disk = Disk()
-    storage = Storage.open(disk.files, node_id=machine.node_id, new_instance_id=lambda: "e" * 32)
+    storage = Storage.open(disk.files, node_id=machine.node_id, new_instance_id=lambda: "e" * 32, keys=NO_KEYS)
     member = Member(machine.node_id, machine.raft_addr, machine.http_addr, instance_id="e" * 32)
     # It connects to our members. But it has other HTTP addresses for them, so they do not find their own in its member list.
     others = [Member(f"n{number}", f"n{number}:9011", f"n{number}:9002") for number in range(1, 4)]

@@ -10,6 +10,7 @@ from minicloud.node.errors import ChangeRejected, Suspended
 from minicloud.node.members.join_request import JoinRequest
 from minicloud.raft.messages import AppendEntries
 from minicloud.service.recover import open_survivor, read_survivor, recover
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
 from tests.sim.clients import Call
@@ -317,7 +318,7 @@ def reach_recovered_cluster() -> tuple[World, Call]:
     for name in others(world):
         world.kill(name)
     machine = world.machines["n2"]
-    storage = open_survivor(machine.disk.files, machine.settings())
+    storage = open_survivor(machine.disk.files, machine.settings(), NO_KEYS)
     recover(machine.settings(), storage, read_survivor(storage))
     storage.close()
     isolate(world, "n2")

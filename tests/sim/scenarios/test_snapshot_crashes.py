@@ -11,6 +11,7 @@ from attrs import Factory, define
 
 from minicloud.node.snapshots.snapshot_payloads import load_newest
 from minicloud.raft.entries import SnapshotMeta
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.fs.atomic_files import TEMPORARY_SUFFIX
 from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage
@@ -83,7 +84,7 @@ def arm(world: World, node_id: str, after: int | None, at: Operation | None, is_
 def check_left(world: World, node_id: str, point: CrashPoint, promised: int) -> None:
     """Check that a crash has left the old state or the new one: an intact snapshot, and a log without gaps."""
     for files in point.left:
-        storage = Storage.open(files, node_id=node_id, new_instance_id=world.new_id)
+        storage = Storage.open(files, node_id=node_id, new_instance_id=world.new_id, keys=NO_KEYS)
         found = storage.recovered
         covered = found.snapshot.index if found.snapshot is not None else 0
         if found.snapshot != point.snapshot:

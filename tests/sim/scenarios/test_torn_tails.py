@@ -8,6 +8,7 @@ import pytest
 from attrs import evolve, frozen
 from twisted.logger import globalLogPublisher
 
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.errors import StorageError
 from minicloud.storage.storage import Storage
 from minicloud.storage.wal.segment import read_header, read_newest_segment
@@ -91,7 +92,7 @@ def crash_before_sync(world: World, node_id: str, entries: int = 4) -> Tail:
 def opened(world: World, node_id: str, files: MemoryFiles) -> Storage | StorageError:
     """Open a data folder as a starting node does. Return the storage or the error."""
     try:
-        return Storage.open(files, node_id=node_id, new_instance_id=world.new_id)
+        return Storage.open(files, node_id=node_id, new_instance_id=world.new_id, keys=NO_KEYS)
     except StorageError as error:
         return error
 

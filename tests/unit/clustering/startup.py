@@ -22,6 +22,7 @@ from minicloud.node.runner import NodeRunner
 from minicloud.node.settings import NodeSettings
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
 from tests.support.memory_files import MachineStopped, MemoryFiles
@@ -151,7 +152,7 @@ class Startup:
         self.failures: list[Exception] = []
 
     def open(self) -> "Startup":
-        self.storage = Storage.open(self.files, node_id="node1", new_instance_id=lambda: "an-instance")
+        self.storage = Storage.open(self.files, node_id="node1", new_instance_id=lambda: "an-instance", keys=NO_KEYS)
         self.runner = NodeRunner(
             settings=NodeSettings("node1", (500, 1000), 100, None, 5_000),
             storage=self.storage,

@@ -6,6 +6,7 @@ import pytest
 
 from minicloud.clustering.lifecycle import MAX_SETTLING_DELAY_S
 from minicloud.http.outgoing.sender import NoResponse
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.storage import Storage
 from tests.unit.clustering.startup import (
     ADDED,
@@ -25,7 +26,7 @@ def test_a_node_with_bootstrap_creates_a_cluster_at_once_if_no_other_node_runs()
     assert startup.storage.identity.cluster_id == "a-cluster"
     assert startup.links.listens_on == "10.0.0.1:9011"
     assert startup.put().created
-    again = Storage.open(startup.files.crash(Random(1)), node_id="node1", new_instance_id=lambda: "x")
+    again = Storage.open(startup.files.crash(Random(1)), node_id="node1", new_instance_id=lambda: "x", keys=NO_KEYS)
     assert again.identity.cluster_id == "a-cluster"
     assert again.recovered.entries[0] == FIRST_ENTRY
 

@@ -13,6 +13,7 @@ import pytest
 from twisted.scripts.twistd import ServerOptions
 
 from minicloud import __version__
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from tests.support.certificates import Authority
@@ -113,7 +114,7 @@ def test_a_relative_data_folder_is_checked_where_the_node_would_run(tmp_path: Pa
 
 
 def open_data_folder() -> Storage:
-    return Storage.open(RealFiles(Path("data/node1")), node_id="node1", new_instance_id=lambda: "1")
+    return Storage.open(RealFiles(Path("data/node1")), node_id="node1", new_instance_id=lambda: "1", keys=NO_KEYS)
 
 
 def test_a_data_folder_that_the_node_has_locked_gets_no_warning() -> None:

@@ -13,6 +13,7 @@ from minicloud.common.system import folder_pointers
 from minicloud.common.system.folder_pointers import DataFolder
 from minicloud.config import load_settings
 from minicloud.service.data_folder import choose_data_folder, existing_data_folder
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.errors import StorageError
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
@@ -154,7 +155,7 @@ def test_the_files_of_the_go_program_stay_and_a_release_without_pointers_cannot_
     folder = start(synced)
     assert (DATA / "raft.db").read_text() == "content"
     with pytest.raises(StorageError):
-        Storage.open(RealFiles(DATA), node_id="node1", new_instance_id=lambda: "1")
+        Storage.open(RealFiles(DATA), node_id="node1", new_instance_id=lambda: "1", keys=NO_KEYS)
     assert choose(synced) == DataFolder(folder.path)
 
 

@@ -24,7 +24,7 @@ def disk():
 
 
 def open_log(files) -> Log:
-    content = read_log(files, None)
+    content = read_log(files, None, NO_KEYS)
     log = Log(files, Garbage(files, in_slices=False), 10_000, content, NO_KEYS)
     log.resume(content)
     return log
@@ -66,7 +66,7 @@ def test_a_log_that_a_snapshot_has_replaced_forgets_its_terms(disk):
 def test_a_log_continues_only_a_snapshot_whose_last_entry_has_the_same_term(disk, snapshot_term, continues):
     """Paper, figure 8: an entry that is never committed may have a later term than the one that is."""
     append(open_log(disk), [entry(index, term=2) for index in range(1, 4)])
-    assert read_log(disk, None).continues(meta(2, snapshot_term)) == continues
+    assert read_log(disk, None, NO_KEYS).continues(meta(2, snapshot_term)) == continues
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -79,7 +79,7 @@ def test_a_new_segment_is_begun_only_if_the_newest_has_entries(disk, restarts):
     for _ in range(2):
         log.begin_segment()
         assert [segment.first_index for segment in log.segments] == [1, 3]
-    assert read_log(disk, None).entries == entries(1, 2)
+    assert read_log(disk, None, NO_KEYS).entries == entries(1, 2)
 
 
 @pytest.mark.parametrize("number", [1, 2, 3])
@@ -104,7 +104,7 @@ def test_a_segment_of_the_first_version_gets_no_new_records(disk):
     disk.put(segment_path(1), old)
     append(open_log(disk), entries(1, 2))
     assert disk.content(segment_path(1)) == old
-    assert read_log(disk, None).entries == entries(1, 2)
+    assert read_log(disk, None, NO_KEYS).entries == entries(1, 2)
 
 
 def test_the_log_waits_for_a_new_segment_that_another_program_has_open(disk, monkeypatch):
@@ -121,13 +121,13 @@ def test_the_log_waits_for_a_new_segment_that_another_program_has_open(disk, mon
     monkeypatch.setattr(disk, "open_append", open_held_file)
     log.begin_segment()
     append(log, [entry(2)])
-    assert read_log(disk, None).entries == entries(1, 2)
+    assert read_log(disk, None, NO_KEYS).entries == entries(1, 2)
 
 
 def test_a_log_that_is_replaced_at_the_start_continues_at_the_given_index(disk):
     append(open_log(disk), entries(1, 2))
-    content = read_log(disk, None)
+    content = read_log(disk, None, NO_KEYS)
     log = Log(disk, Garbage(disk, in_slices=False), 10_000, content, NO_KEYS)
     log.replace_at_start(content, next_index=9)
     append(log, entries(9, 10))
-    assert read_log(disk, meta(8)).entries == entries(9, 10)
+    assert read_log(disk, meta(8), NO_KEYS).entries == entries(9, 10)

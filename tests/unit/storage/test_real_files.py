@@ -17,6 +17,7 @@ import pytest
 from minicloud.common.system import held_files
 from minicloud.parsing.data_key_lines import PLAIN, key_id
 from minicloud.raft.entries import HardState
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.errors import Damaged, FolderInUse, FolderUnreachable, StorageFailed, UnsafeFolder
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.fs import real_files
@@ -48,9 +49,10 @@ import sys
 from pathlib import Path
 from minicloud.storage.fs.real_files import RealFiles
 from minicloud.storage.storage import Storage
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.errors import FolderInUse
 try:
-    storage = Storage.open(RealFiles(Path(sys.argv[1])), node_id="n1", new_instance_id=lambda: "a" * 32)
+    storage = Storage.open(RealFiles(Path(sys.argv[1])), node_id="n1", new_instance_id=lambda: "a" * 32, keys=NO_KEYS)
 except FolderInUse as error:
     print(error)
     raise SystemExit(3)
@@ -534,7 +536,7 @@ def test_a_folder_that_cannot_be_looked_into_is_not_lost(tmp_path, monkeypatch, 
     def fail(path, **options):
         raise OSError(number, os.strerror(number))
 
-    storage = Storage.open(RealFiles(tmp_path / "data"), node_id="n1", new_instance_id=lambda: "i" * 32)
+    storage = Storage.open(RealFiles(tmp_path / "data"), node_id="n1", new_instance_id=lambda: "i" * 32, keys=NO_KEYS)
     with closing(storage):
         with monkeypatch.context() as patch, pytest.raises(FolderUnreachable, match=os.strerror(number)):
             patch.setattr(Path, "stat", fail)

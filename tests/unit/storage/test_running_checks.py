@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from minicloud.raft.entries import HardState
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.errors import Damaged, DiskFull, FolderInUse, FolderUnreachable, StorageFailed
 from minicloud.storage.extent import Applied
 from minicloud.storage.fs.real_files import RealFiles
@@ -81,7 +82,7 @@ def test_a_loss_outlasts_restarts_until_the_operator_accepts_it(end):
     files, storage = with_older_log()
     end(storage)
     files = files.kill()
-    Storage.salvage(files, NODE_ID).close()
+    Storage.salvage(files, NODE_ID, NO_KEYS).close()
     for _ in range(2):
         with pytest.raises(Damaged, match=r"its records end here.*cloudctl recover"):
             open_storage(files)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from minicloud.storage.encryption import NO_KEYS
 from minicloud.storage.errors import Damaged
 from minicloud.storage.frames import HEADER_BYTES, frame, magic
 from minicloud.storage.wal.log_reader import read_log
@@ -141,23 +142,23 @@ def test_a_missing_segment_is_named():
 
 def test_a_single_entry_that_is_missing_after_the_snapshot_is_damage():
     files = folder({2: segment(2, 5, 6)})
-    assert read_log(files, meta(4)).entries == entries(5, 6)
+    assert read_log(files, meta(4), NO_KEYS).entries == entries(5, 6)
     found = damage_of(read_log, files, meta(3))
     assert found == (segment_path(2), 0, "entries are missing: the log begins at entry 5 instead of 4")
 
 
 def test_a_log_continues_a_snapshot_that_ends_right_before_it_or_at_any_of_its_entries():
     """Otherwise, the start would discard the entries after the snapshot."""
-    content = read_log(folder({2: segment(2, 5, 6)}), meta(4))
+    content = read_log(folder({2: segment(2, 5, 6)}), meta(4), NO_KEYS)
     assert [index for index in range(9) if content.continues(meta(index))] == [4, 5, 6]
 
 
 @pytest.mark.parametrize("snapshot", [meta(7), meta(6, term=2)], ids=["ends before it", "has another term"])
 def test_a_break_is_damage_unless_the_later_segments_continue_the_snapshot(snapshot):
     files = folder({1: segment(1, 1, 2), 3: segment(3, 5, 6)})
-    assert read_log(files, meta(6)).leftover_paths == [segment_path(1)]
+    assert read_log(files, meta(6), NO_KEYS).leftover_paths == [segment_path(1)]
     with pytest.raises(Damaged):
-        read_log(files, snapshot)
+        read_log(files, snapshot, NO_KEYS)
 
 
 # Checking a segment in pieces
