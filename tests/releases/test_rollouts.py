@@ -1,6 +1,7 @@
 """Today's ``cloudctl run`` reads the cache of every release, and shares a service with the last one."""
 
 import json
+import sys
 from contextlib import ExitStack
 
 import msgspec
@@ -53,6 +54,23 @@ def test_the_records_are_read_whole():
     written = [json.loads(item["value"]) for item in keys if item["key"].startswith(f"{LOCK}/instances/")]
     for instance, fields in zip(service.instances, written, strict=True):
         assert json.loads(msgspec.json.encode(instance.record)).items() >= fields.items()
+
+
+@pytest.mark.thorough
+def test_each_release_continues_and_shows_the_crash_of_the_other(old, tmp_path):
+    with nodes_in(tmp_path) as nodes:
+        node = nodes.add("solo", bootstrap_expect=1).start().wait_ready()
+        server = ("-s", f"{node.host}:{node.http_port}")
+        assert run(tmp_path, CLOUDCTL, *server, "put", "shop/host", "db1").returncode == 0
+        crashing = ("run", "shop/", "--service", "shop", "--", sys.executable, "-c", "raise SystemExit(7)")
+        for crashed, reader, is_repeated in (({}, old, False), (old, {}, True)):
+            assert run(tmp_path, CLOUDCTL, *server, *crashing, **crashed).returncode == 7
+            shown = run(tmp_path, CLOUDCTL, *server, "rollout", "shop", "-o", "json", **reader)
+            (crash,) = (
+                each["crash"] for each in json.loads(shown.stdout)["services"][0]["instances"] if "crash" in each
+            )
+            assert (shown.returncode, crash["is_repeated"]) == (4, is_repeated)
+        assert ("shop/host" in shown.stderr, "before the crash" in shown.stderr) == (True, False)
 
 
 @pytest.mark.thorough

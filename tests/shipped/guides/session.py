@@ -68,6 +68,7 @@ ELSEWHERE = {
     "rollout-token": "tests/surroundings/test_rollouts.py",
     "rollout-instances": "tests/surroundings/test_rollouts.py",
     "rollout-table": "tests/surroundings/test_rollouts.py",
+    "rollout-changes": "tests/unit/cli/commands/test_rollout_changes.py",
     "rollout-pipeline": "tests/surroundings/test_rollouts.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
     "web-service": "tests/shipped/guides/test_python_programs.py",

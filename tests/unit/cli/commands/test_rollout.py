@@ -4,65 +4,18 @@ import json
 import sys
 
 import pytest
-from attrs import frozen
-from twisted.internet.defer import Deferred
 
-from minicloud.client import TwistedClient
 from tests.support.scripted_servers import Network, document, member, members
+from tests.unit.cli.commands.rollout_records import CONFIRMED, CRASHED, FAILED, TYPO, Records, records_in_new_cluster
 from tests.unit.cli.in_process import SERVER, Cloudctl
-from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
+from tests.unit.cli.real_routes import token_file
 
 pytestmark = pytest.mark.medium
 
-TYPO = {"newest_revision": 2, "lacks": ["POOL"], "lacks_count": 1}
-CONFIRMED = {"checked_revision": 99}
-"""As if the instance had checked its settings after the command began."""
-FAILED = {**TYPO, "has_failed": True, "reason": "the program ended with status 1"}
-CRASHED = {"has_ended": True, "reason": "the program ended with status 1"}
-
-
-@frozen
-class Records:
-    network: Network
-    kv: TwistedClient
-
-    async def write(
-        self, name: str, state: str, *, service: str = "shop", folder: str = "instances", **fields: object
-    ) -> None:
-        checked = (await self.kv.page("shop/")).revision
-        record = {"prefixes": ["shop/"], "revision": 1, "newest_revision": 1, "checked_revision": checked}
-        key = f"rollout/{service}/lock/{folder}/{name}"
-        await self.kv.put(key, json.dumps({**record, "state": state, **fields}), ttl=60)
-
-    def remember(self, name: str, **fields: object) -> None:
-        self._put_last(f"instances/{name}", {"revision": 1, "passed_id": "1:1"} | fields)
-
-    def crash(self, name: str, **fields: object) -> None:
-        crash = {"instance": name, "reason": CRASHED["reason"], "revision": 1, "first_revision": 1}
-        self._put_last("crash", crash | fields)
-
-    def _put_last(self, name: str, fields: dict) -> None:
-        value = json.dumps({"prefixes": ["shop/"]} | fields)
-        self.network.result(self.kv.put(f"rollout/shop/lock/last/{name}", value, ttl=3600))
-
-    def keys(self) -> list[str]:
-        return [
-            item.key.removeprefix("rollout/shop/lock/") for item in self.network.result(self.kv.page("rollout/")).items
-        ]
-
-    def now(self, *arguments: str, **fields: object) -> None:
-        self.network.result(self.write(*arguments, **fields))
-
-    def later(self, seconds: float, *arguments: str, **fields: object) -> None:
-        self.network.clock.callLater(seconds, lambda: Deferred.fromCoroutine(self.write(*arguments, **fields)))
-
 
 @pytest.fixture
-def records(network: Network, monkeypatch: pytest.MonkeyPatch) -> Records:
-    simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=True)
-    records = Records(network, network.client(SERVER, token=ADMIN_TOKEN))
-    network.result(records.kv.put("shop/pool", "5"))
-    return records
+def records(network, monkeypatch) -> Records:
+    return records_in_new_cluster(network, monkeypatch)
 
 
 def test_the_table_leads_to_the_typo(records: Records, cloudctl: Cloudctl) -> None:
@@ -301,6 +254,63 @@ def test_the_exit_status(records: Records, cloudctl: Cloudctl, state, options, s
     done = cloudctl("rollout", "shop", *options)
     assert done.status == status
     assert done.err.endswith(f"{message}\n")
+
+
+@pytest.mark.parametrize(
+    ("operands", "status", "results"),
+    [
+        ("web api=2", 0, "done done"),
+        ("web=1 api --expect 2", 0, "done done"),
+        ("web api=2 --expect 2", 6, "pending done"),
+        ("web aip", 3, "done empty"),
+        ("aip api=3 web", 6, "empty pending done"),
+        ("aip api=3 shop", 4, "empty pending failed"),
+        ("api api=3 api", 6, "pending"),
+        ("a=b", 3, "empty"),
+    ],
+)
+@pytest.mark.parametrize("options", [(), ("--wait", "1s")], ids=["at once", "wait"])
+def test_several_services_are_each_judged_alone(records, cloudctl, options, operands, status, results) -> None:
+    for service, name in (("web", "web1"), ("api", "api1"), ("api", "api2")):
+        records.now(name, "current", service=service, **CONFIRMED)
+    records.crash("web1")
+    done = cloudctl("rollout", *operands.split(), *options, "-o", "json")
+    found = json.loads(done.out)
+    assert (done.status, found["result"]) == (status, {0: "done", 3: "empty", 4: "failed", 6: "pending"}[status])
+    assert [each["result"] for each in found["services"]] == results.split()
+
+
+def test_a_wait_outlasts_the_failure_of_one_service_until_the_others_have_ended(records, cloudctl) -> None:
+    records.now("web1", "failed", **FAILED | CONFIRMED)
+    records.later(3, "web1", "current", service="blog")
+    done = cloudctl("rollout", "shop", "blog", "--wait", "1m", "-o", "json")
+    assert [each["result"] for each in json.loads(done.out)["services"]] == ["failed", "done"]
+    assert (done.status, "The wait has ended" in done.err) == (4, False)
+
+
+def test_without_a_wait_only_the_services_that_seem_done_must_confirm(records, cloudctl) -> None:
+    records.now("web1", "failed", **FAILED)
+    records.now("web1", "current", service="blog")
+    records.later(2, "web1", "waiting", service="blog")
+    done = cloudctl("rollout", "shop", "blog", "-o", "json")
+    assert [each["result"] for each in json.loads(done.out)["services"]] == ["failed", "pending"]
+    assert (done.status, "The wait has ended" in done.err) == (4, False)
+
+
+@pytest.mark.parametrize("word", ["shop=0", "shop=", "shop=-1"])
+def test_a_number_of_instances_must_be_positive(network: Network, cloudctl: Cloudctl, word: str) -> None:
+    done = cloudctl("rollout", word)
+    assert (done.status, "at least 1" in done.err) == (2, True)
+
+
+@pytest.mark.parametrize("trouble", ["a crash", "a lost instance", None])
+def test_a_wait_without_a_name_ends_with_what_it_has_ignored(records, cloudctl, trouble) -> None:
+    records.now("web1", "current", service="blog", **CONFIRMED)
+    if trouble:
+        (records.crash if trouble == "a crash" else records.remember)("web2")
+    done = cloudctl("rollout", "--wait", "5s")
+    warning = f"ignored {trouble} of shop. To take that into account, name the service, as in: cloudctl rollout shop"
+    assert (done.status, warning in done.err.splitlines()[-1], "ignored" in done.err) == (0, *[bool(trouble)] * 2)
 
 
 def test_text_from_a_record_cannot_control_the_terminal(records: Records, cloudctl: Cloudctl) -> None:
