@@ -83,7 +83,7 @@ def test_a_cut_within_a_carried_record_is_not_a_torn_write():
 def test_an_older_segment_that_is_cut_between_two_records_is_damaged():
     whole, cut = segment(1, 1, 3), segment(1, 1, 2)
     files = folder({1: cut, 2: segment(2, 4, 4, whole)})
-    assert damage_of(read_log, files, None) == (segment_path(1), len(cut), "it is cut short")
+    assert damage_of(read_log, files, None, NO_KEYS) == (segment_path(1), len(cut), "it is cut short")
 
 
 # Torn or damaged
@@ -130,20 +130,20 @@ def test_a_damaged_header_is_reported_at_its_offset():
 
 def test_a_single_entry_that_is_missing_between_two_segments_is_damage():
     first = segment(1, 1, 2)
-    found = damage_of(read_log, folder({1: first, 2: segment(2, 4, 3, first)}), None)
+    found = damage_of(read_log, folder({1: first, 2: segment(2, 4, 3, first)}), None, NO_KEYS)
     assert found == (segment_path(2), 0, "entries are missing: it begins at entry 4 instead of 3")
 
 
 def test_a_missing_segment_is_named():
     first = segment(1, 1, 2)
-    found = damage_of(read_log, folder({1: first, 3: segment(3, 5, 6)}), None)
+    found = damage_of(read_log, folder({1: first, 3: segment(3, 5, 6)}), None, NO_KEYS)
     assert found == (segment_path(2), 0, "it is missing")
 
 
 def test_a_single_entry_that_is_missing_after_the_snapshot_is_damage():
     files = folder({2: segment(2, 5, 6)})
     assert read_log(files, meta(4), NO_KEYS).entries == entries(5, 6)
-    found = damage_of(read_log, files, meta(3))
+    found = damage_of(read_log, files, meta(3), NO_KEYS)
     assert found == (segment_path(2), 0, "entries are missing: the log begins at entry 5 instead of 4")
 
 
