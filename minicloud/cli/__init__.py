@@ -18,7 +18,7 @@ the files of ``import``, ``apply`` and ``export``.
 cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load`` runs benchmarks.
 ``settings/`` turns keys into the variables of ``run``. ``rollout/`` restarts the instances of a
 service one at a time when those variables change, and rolls a bad change back. ``jitter`` spreads
-the retries of both.
+the retries of both. ``templates/`` renders config files and further variables from the settings.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage
 errors appear at once. So is the client: a name such as ``minicloud.ClientError`` imports it on

@@ -31,6 +31,9 @@ _ACCESS_LIST_INFORMATION = 4
 _MAX_DESCRIPTOR_BYTES = 128 * 1024  # ample, because an access list has at most 64 KiB
 _CREATE_NEW = 1
 _FILE_ATTRIBUTE_NORMAL = 0x80
+_ACCESS_ALLOWED = 0  # The first byte of an entry in an access list that grants rights.
+_USER_OFFSET = 8  # Where such an entry has its security identifier.
+_SYSTEM_USER = "S-1-5-18"
 
 
 class _SecurityAttributes(ctypes.Structure):
@@ -70,13 +73,37 @@ def copy_rights(path: str, descriptor: int) -> None:
             _advapi32.SetKernelObjectSecurity(handle, part, rights)
 
 
+def is_private(path: str) -> bool:
+    """Return whether the access list grants rights only to this user and to Windows itself."""
+    rights = ctypes.create_string_buffer(_MAX_DESCRIPTOR_BYTES)
+    if not _advapi32.GetFileSecurityW(
+        path, _ACCESS_LIST_INFORMATION, rights, len(rights), ctypes.byref(wintypes.DWORD())
+    ):
+        return False
+    is_present, is_default, entries = wintypes.BOOL(), wintypes.BOOL(), wintypes.LPVOID()
+    _check(_advapi32.GetSecurityDescriptorDacl(rights, *map(ctypes.byref, (is_present, entries, is_default))))
+    if not entries:  # Without an access list, everybody has all rights.
+        return False
+    users = set()
+    index, entry = 0, wintypes.LPVOID()
+    while _advapi32.GetAce(entries, index, ctypes.byref(entry)) and entry.value:
+        if ctypes.string_at(entry.value, 1)[0] == _ACCESS_ALLOWED:
+            users.add(_identifier_at(entry.value + _USER_OFFSET))
+        index += 1
+    return users <= {_own_user(), _SYSTEM_USER}
+
+
 def _own_user() -> str:
     """Return the security identifier of this process's user, such as ``S-1-5-21-…``."""
     user = (wintypes.LPVOID * 32)()  # a pointer to the identifier, followed by the identifier
     size = wintypes.DWORD()
     _check(_advapi32.GetTokenInformation(_OWN_TOKEN, _TOKEN_USER, user, ctypes.sizeof(user), ctypes.byref(size)))
+    return _identifier_at(user[0])
+
+
+def _identifier_at(address: int) -> str:
     text = wintypes.LPWSTR()
-    _check(_advapi32.ConvertSidToStringSidW(wintypes.LPVOID(user[0]), ctypes.byref(text)))
+    _check(_advapi32.ConvertSidToStringSidW(wintypes.LPVOID(address), ctypes.byref(text)))
     try:
         return str(text.value)
     finally:

@@ -24,12 +24,7 @@ import msgspec
 
 from minicloud.client.settings.binding.model_types import DeclaredType
 from minicloud.common.durations import parse_typed_seconds
-
-_TRUE_WORDS = ("true", "yes", "on", "1")
-_FALSE_WORDS = ("false", "no", "off", "0")
-
-# What a file adds around a number or a word: a line end, or a byte order mark.
-_PADDING = " \t\r\n\N{ZERO WIDTH NO-BREAK SPACE}"
+from minicloud.common.text import FALSE_WORDS, PADDING, TRUE_WORDS
 
 
 class JsonNumber(str):
@@ -44,7 +39,7 @@ def parse_json(text: str) -> Any:
         parsed = json.loads(
             text.encode(), parse_int=JsonNumber, parse_float=JsonNumber, parse_constant=str, object_pairs_hook=_object
         )
-        is_exact_word = type(parsed) is not str and text == text.strip(_PADDING) and "\0" not in text
+        is_exact_word = type(parsed) is not str and text == text.strip(PADDING) and "\0" not in text
         if isinstance(parsed, list | dict) or is_exact_word:
             return parsed
     return text
@@ -99,7 +94,7 @@ def read_scalar(declared_type: DeclaredType, text: str) -> Any:
 def _read_class(declared_type: DeclaredType, text: str) -> Any:
     kind = declared_type.kind
     if kind in _READERS:
-        return _READERS[kind](text.strip(_PADDING))
+        return _READERS[kind](text.strip(PADDING))
     if kind is re.Pattern:
         return re.compile(text)
     if declared_type.is_left_to_pydantic and kind is not Path:
@@ -133,7 +128,7 @@ def _read_choice(choices: tuple[Any, ...], text: str) -> Any:
     for choice, value in zip(choices, values, strict=True):
         read = _READERS.get(type(value), _bytes_of if isinstance(value, bytes) else str)
         with suppress(ValueError, ArithmeticError):
-            if read(text.strip(_PADDING)) == value:
+            if read(text.strip(PADDING)) == value:
                 return choice
     raise ValueError("expected one of the choices")
 
@@ -150,9 +145,9 @@ def _read_enum(kind: type[Enum], text: str) -> object:
 
 
 def _read_bool(text: str) -> bool:
-    if text.lower() not in _TRUE_WORDS + _FALSE_WORDS:
+    if text.lower() not in TRUE_WORDS + FALSE_WORDS:
         raise ValueError("expected true or false")
-    return text.lower() in _TRUE_WORDS
+    return text.lower() in TRUE_WORDS
 
 
 def _read_int(text: str) -> int:
