@@ -132,6 +132,13 @@ def unedited_keys_not_checked(patcher: Patcher) -> None:
     patcher.set(EditPlan, "outdated_key", lambda plan, store: None)
 
 
+@bug_for_programs(
+    "The leader does not look for new keys in the folders of a directory.", needs_kind="apply_directories_at_once"
+)
+def added_keys_not_checked(patcher: Patcher) -> None:
+    patcher.set(EditPlan, "key_added_to_folders", lambda plan, store: None)
+
+
 @bug_for_programs("The plan of a partial undo is accepted for any other undo.")
 def plan_fits_any_undo(patcher: Patcher) -> None:
     patcher.set(_Undo, "_check_shown_selection", lambda rewriter: None)

@@ -257,6 +257,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "partial_undo_hides_keys": (1, "an undo restores the keys"),
     "busy_key_blocks_undo_by": (3, "an undo restores the keys"),
     "unedited_keys_not_checked": (5, "requests that race leave no mix"),
+    "added_keys_not_checked": (15, "requests that race leave no mix"),
     "refused_ticket_is_not_withdrawn": (5, "a refused lock is not taken later"),
     "released_ticket_is_forgotten": (4, "a released lock is not taken again"),
     "tokens_share_their_keys": (5, "an Idempotency-Key belongs to its token"),

@@ -24,6 +24,7 @@ program, most later results of that run are not compared.
 ``copying``         programs that copy and move keys and folders
 ``copy_model``      what a copy or a move must do
 ``merging``         programs that change a few keys of those folders at once
+``directories``     programs that make several of those folders exact at once
 ``paging``          programs that read the past in pages
 ``ages``            which moments an age may mean
 ``tokens``          programs whose tokens are replaced and revoked

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from tests.sim.programs import (
     consul,
     copying,
+    directories,
     following,
     history,
     holding,
@@ -119,6 +120,8 @@ PROGRAMS = FOLLOWERS | _by_name(
     merging.merge,
     merging.review_merge,
     merging.merge_against_each_other,
+    directories.apply_directory,
+    directories.apply_directories_at_once,
     observing.top,
     revoking.outlive_token,
 )
@@ -157,6 +160,9 @@ NEED_TOKENS = [kind for kind, function in PROGRAMS.items() if function.__module_
 
 COPYING = [kind for kind, function in PROGRAMS.items() if function.__module__ in (copying.__name__, merging.__name__)]
 """The programs that share a few folders. A run has all of them, or none."""
+
+DIRECTORIES = [kind for kind, function in PROGRAMS.items() if function.__module__ == directories.__name__]
+"""The programs that apply a directory to those folders."""
 
 
 class Fleet:

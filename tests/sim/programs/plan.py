@@ -11,7 +11,7 @@ from minicloud.wire.handshake import FORMAT
 from tests.sim.faults import FAULTS
 from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
 from tests.sim.programs.faults import PROGRAM_FAULTS
-from tests.sim.programs.fleet import COPYING, FOLLOWERS, HOSTS, NEED_TOKENS, PROGRAMS
+from tests.sim.programs.fleet import COPYING, DIRECTORIES, FOLLOWERS, HOSTS, NEED_TOKENS, PROGRAMS
 from tests.sim.programs.patient import PREPARE_S
 from tests.sim.programs.revoking import LIFE_S
 from tests.sim.settings import SimSettings
@@ -79,6 +79,12 @@ REVOKING = "outlive_token"
 COPYING_BURSTS = 6
 """One of five runs copies, moves and merges. It does so at this many random times, and near some faults."""
 
+COPYING_KINDS = (*COPYING, "copy", "copy", "edit_folder")
+"""The programs from which such a burst draws."""
+
+DIRECTORY_KINDS = (*DIRECTORIES, *DIRECTORIES, "edit_folder", "lock_in_folder", "merge")
+"""Three of twenty runs have bursts of these programs."""
+
 FILL_S = 0.1
 """How long before such a burst its folders get new keys."""
 
@@ -139,7 +145,9 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
     if seed % 4 == 3:
         requests += _syncing_programs(Random(f"syncs of {seed}"), length_s, stretch)
     if seed % 10 in (5, 8):
-        requests += _copying_programs(Random(f"copies of {seed}"), faults, length_s)
+        requests += _copying_programs(Random(f"copies of {seed}"), faults, length_s, COPYING_KINDS)
+    if seed % 20 in (15, 16, 18):
+        requests += _copying_programs(Random(f"directories of {seed}"), faults, length_s, DIRECTORY_KINDS)
     if seed % 7 == 5:
         top_random = Random(f"top of {seed}")
         requests.append(Request(top_random.uniform(0.0, length_s), OBSERVING, "k0", top_random.random()))
@@ -213,14 +221,14 @@ def _syncing_programs(random: Random, length_s: float, stretch: int) -> list[Req
     ]
 
 
-def _copying_programs(random: Random, faults: Sequence[Fault], length_s: float) -> list[Request]:
+def _copying_programs(random: Random, faults: Sequence[Fault], length_s: float, kinds: Sequence[str]) -> list[Request]:
     """Return bursts at any time, and a few that meet a fault, so that the clients have to retry."""
     times_s = [random.uniform(FILL_S, length_s) for _ in range(COPYING_BURSTS)]
     times_s += [fault.at_s - NEAR_FAULT_S / 2 for fault in random.sample(faults, min(len(faults), 3))]
-    return [request for at_s in times_s for request in copying_burst(random, max(FILL_S, at_s))]
+    return [request for at_s in times_s for request in copying_burst(random, max(FILL_S, at_s), kinds)]
 
 
-def copying_burst(random: Random, at_s: float) -> list[Request]:
+def copying_burst(random: Random, at_s: float, kinds: Sequence[str]) -> list[Request]:
     """Return programs that fill some folders, and programs that compete for those at ``at_s``."""
 
     def draw(kind: str, earliest_s: float) -> Request:
@@ -228,8 +236,7 @@ def copying_burst(random: Random, at_s: float) -> list[Request]:
         return Request(begins_s, kind, "k0", random.random(), ttl_ms=TTLS_MS[0], amount=random.random())
 
     fills = [draw("fill_folder", at_s - FILL_S) for _ in range(2)]
-    kinds = random.choices([*COPYING, "copy", "copy", "edit_folder"], k=random.choice((2, 4, 8)))
-    return fills + [draw(kind, at_s) for kind in kinds]
+    return fills + [draw(kind, at_s) for kind in random.choices(kinds, k=random.choice((2, 4, 8)))]
 
 
 def revocations(random: Random, kinds: Sequence[str], at_s: float) -> tuple[Fault, list[Request]]:
@@ -278,7 +285,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    drawn_elsewhere = (*FOLLOWERS, *COPYING, TOGETHER, PATIENT, SYNCING, OBSERVING, REVOKING)
+    drawn_elsewhere = (*FOLLOWERS, *COPYING, *DIRECTORIES, TOGETHER, PATIENT, SYNCING, OBSERVING, REVOKING)
     usual = [kind for kind in PROGRAMS if kind not in drawn_elsewhere]
     others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]

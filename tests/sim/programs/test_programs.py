@@ -18,7 +18,7 @@ from tests.sim.kept import load, to_json
 from tests.sim.plan import Fault, Plan, Request
 from tests.sim.programs.faults import PROGRAM_FAULTS, PROXY_FAULTS
 from tests.sim.programs.fleet import ALL_PROGRAMS, PROGRAMS
-from tests.sim.programs.plan import LAG_S, QUICK_TIMERS, SLOW_TIMERS, copying_burst
+from tests.sim.programs.plan import COPYING_KINDS, DIRECTORY_KINDS, LAG_S, QUICK_TIMERS, SLOW_TIMERS, copying_burst
 from tests.sim.run import run_plan
 from tests.sim.scenarios import calling
 from tests.sim.settings import SimSettings
@@ -77,9 +77,9 @@ def test_a_few_keys_take_the_paths_of_a_large_store():
     }
 
 
-def plan_with_copies(bursts=60):
+def plan_with_copies(bursts=60, kinds=COPYING_KINDS):
     random = Random(1)
-    requests = [each for number in range(1, bursts + 1) for each in copying_burst(random, 0.2 * number)]
+    requests = [each for number in range(1, bursts + 1) for each in copying_burst(random, 0.2 * number, kinds)]
     return plan_of([], sorted(requests, key=lambda each: each.at_s), 0.2 * (bursts + 1))
 
 
@@ -112,6 +112,16 @@ def test_copies_stay_true_if_keys_change_between_the_steps_of_their_search(monke
     monkeypatch.setattr(TurnBudget, "later_turn", lambda turns, request: deferLater(turns._reactor, 0.003))
     result = run_plan(plan_with_copies())
     assert (result.violation, result.detail) == ("", "")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("step_s", [None, 0.003], ids=["searches at once", "writes during searches"])
+def test_simultaneous_directories_leave_the_result_of_exactly_one(monkeypatch, step_s):
+    if step_s:
+        monkeypatch.setattr(TurnBudget, "later_turn", lambda turns, request: deferLater(turns._reactor, step_s))
+    result = run_plan(plan_with_copies(bursts=12, kinds=DIRECTORY_KINDS))
+    assert (result.violation, result.detail) == ("", "")
+    assert result.reached >= {"directories that delete", "directories with a plan", "directories that lose a race"}
 
 
 def test_seeds_draw_every_program_and_every_fault():
