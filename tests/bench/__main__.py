@@ -65,6 +65,7 @@ PARTS = {
     "transfers": streams.measure_transfers,
     "bulk": bulk.measure_bulk,
     "apply": applying.measure_apply,
+    "directory": applying.measure_directory,
     "find": finding.measure_find,
     "move": routes.measure_move,
     "merge": merging.measure_merge,
