@@ -88,11 +88,32 @@ def test_a_plain_apply_needs_a_folder_and_values(network, real, prefix, values):
         network.result(real.apply(prefix, values))
 
 
+def test_a_merge_makes_its_folders_exact(network, real):
+    network.result(real.apply("app/", {"shop": {"old": 1}, "blog": {"old": 1}}))
+    network.result(real.apply("app/", {"shop": {"new": 1}}, merge=True, folders=iter(["shop/"])))
+    assert keys_of(network, real) == ["app/blog/old", "app/shop/new"]
+
+
+@pytest.mark.parametrize("plan", [False, 0, True, b"1-0-ab", ()])
+def test_a_plan_that_is_not_a_string_is_not_sent(network, plan):
+    client = network.client("old:1")
+    for call in (
+        lambda: client.apply("app/", {"a": 1}, if_plan=plan),
+        lambda: client.undo("app/a", if_plan=plan),
+        lambda: client.copy("app/", "new/", if_plan=plan),
+        lambda: client.move("app/", "new/", if_plan=plan),
+    ):
+        with pytest.raises(TypeError, match="if_plan must be a string or None"):
+            network.result(call())
+
+
 def test_names_that_would_be_misread_are_not_sent(network):
     client = network.client("old:1")
     for call, error in (
         (lambda: client.apply("app/", {"a": 1}, delete=["b"]), ValueError),
         (lambda: client.apply("app/", {"a": 1}, if_revisions={"a": 1}), ValueError),
+        (lambda: client.apply("app/", {"a": 1}, exact=True, folders=["b/"]), ValueError),
+        (lambda: client.apply("app/", {}, merge=True, folders="b/"), TypeError),
         (lambda: client.apply("app/", {"a": 1}, merge=True, exact=True), ValueError),
         (lambda: client.apply("app/", {}, merge=True, delete="ab"), TypeError),
         (lambda: client.copy("app/", "new/", keys="ab"), TypeError),
