@@ -11,6 +11,7 @@ import { onRights } from "../rights.js";
 import { count } from "../text.js";
 import { showCards } from "./cards.js";
 import { keepRedrawing, nextRedraw, now } from "./clock.js";
+import { expireHistories } from "./history.js";
 import { listRecords, mayReadService, readablePrefixes } from "./listing.js";
 import { agedBy, isUpToDate, servicesIn } from "./overview.js";
 import { SERVICES_PREFIX } from "./records.js";
@@ -127,6 +128,7 @@ function isShown() {
 }
 
 function restart() {
+  expireHistories();
   restarts += 1;
   clearTimeout(timer);
   if (hasRights && !document.hidden) refresh();

@@ -214,11 +214,7 @@ async def test_a_service_and_its_link_are_reached_by_keyboard(
         await page.press("Enter")
         assert await page.evaluate("document.querySelector('.service details').open") == is_open
     await tab(page)
-    assert (
-        await page.evaluate("document.activeElement.textContent") == "Go back to the last good settings (revision 12)"
-    )
-    await tab(page)
-    assert await page.evaluate("document.activeElement.textContent") == "Changes under shop/ after revision 12"
+    assert await page.evaluate("document.activeElement.textContent") == "Changes under shop/"
     await tab(page)
     assert await page.evaluate("document.activeElement.textContent") == "Keys under shop/"
 

@@ -55,10 +55,13 @@ async def test_no_word_is_split(node: Node, browser: Browser, view: str) -> None
     assert len(str(revision)) >= 15
     revisions = dict.fromkeys(("newest_revision", "checked_revision"), revision + 1)
     publish(
-        node, "shop", "web1", record(**FAILED | revisions | {"revision": revision, "passed_read_revision": revision})
+        node,
+        "shop",
+        "web1",
+        record(**FAILED | revisions | {"revision": revision, "passed_read_revision": revision - 1}),
     )
     page = (await open_view(browser, node, "keys/shop/pool" if view == "keys" else view)).page
-    await page.until_text(view, str(revision))
+    await page.until_text(view, f"Revision {revision}" if view == "services" else str(revision))
     await assert_words_are_whole(page)
     if view == "keys":
         await page.click("to-history")

@@ -127,7 +127,6 @@ async def test_services_work_with_a_screen_reader(browser: Browser, nodes: FakeN
     page = (await ServicesPage.open(browser, nodes.url())).page
     await page.until_text("services-list", "web1")
     announced = ("services-alert", "services-count", "services-message")
-    way_back = ("Go back to the last good settings (revision 12): shop/", "Changes under shop/ after revision 12")
-    tree = await assert_readable(page, "Services", *way_back, announced=announced)
+    tree = await assert_readable(page, "Services", "Changes under shop/", announced=announced)
     assert [node.name for node in tree.with_role("table")] == ["Instances of shop"]
     assert "shop Failed 0 of 1 current" in [node.name for node in tree.focusable()]

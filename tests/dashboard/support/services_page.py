@@ -23,6 +23,10 @@ from tests.dashboard.support.browser import Browser, Page
 from tests.dashboard.support.fake_nodes import FakeNodes
 from tests.dashboard.support.real_node import send
 from tests.support.cluster import Node
+from tests.support.processes import TOP
+
+EXAMPLES = json.loads((TOP / "tests/support/service_examples.json").read_text(encoding="utf-8"))
+"""``cloudctl rollout`` is tested with the same examples."""
 
 CARDS = "[...document.querySelectorAll('#services-list > li')]"
 HEADS = f"{CARDS}.map((card) => [...card.querySelector('summary').children].map((part) => part.textContent))"
@@ -36,7 +40,6 @@ FAILED = WAITING | {
     "state": InstanceState.FAILED,
     "has_failed": True,
     "reason": "the program ended with status 1",
-    "passed_read_revision": 12,
 }
 
 READ_FAILS = "Promise.reject(new TypeError())"
@@ -44,6 +47,13 @@ READ_HANGS = "new Promise(() => {})"
 
 LONG_TTL_S = 3600
 """With this TTL, a record counts as just written, however slow the machine is."""
+
+
+def item_of(key: dict) -> dict:
+    """Return a key of an example as a listing has it."""
+    value = key["value"] if isinstance(key["value"], str) else json.dumps(key["value"])
+    expires_in = None if key["expires_in_s"] is None else f"{key['expires_in_s']}s"
+    return {"key": key["key"], "value": value, "expires_in": expires_in}
 
 
 def record_key(service: str, instance: str) -> str:

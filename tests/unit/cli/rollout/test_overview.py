@@ -32,7 +32,7 @@ def test_the_examples(what):
         | ({"lapsed": service.lapsed_message} if service.lapsed_message else {})
         for service in services_in(items_of(what))
     ]
-    assert found == [{k: v for k, v in each.items() if k != "last_good"} for each in EXAMPLES[what]["services"]]
+    assert found == EXAMPLES[what]["services"]
 
 
 @pytest.mark.parametrize(("what", "result"), [("all instances are current", "done"), ("one failure decides", "failed")])
