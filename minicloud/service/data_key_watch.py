@@ -1,7 +1,8 @@
 """Checks that a running node could start again with its ``data_key_file``.
 
 A node reads its keys only when it starts. So without this check, a file that has lost the key would
-go unnoticed until a power cut stops all nodes at once.
+go unnoticed until a power cut stops all nodes at once. An unencrypted node is checked as well:
+while encryption is being switched on, it may get the new config without the key file.
 """
 
 from __future__ import annotations

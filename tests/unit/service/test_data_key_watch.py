@@ -18,7 +18,7 @@ class WatchingNode:
     def __init__(self, folder: Path, *lines: str, **environ: str) -> None:
         self.folder, self.clock = folder, Clock()
         self.write("old.key", *lines)
-        self.configure("data_key_file: old.key")
+        self.configure(*(["data_key_file: old.key"] if lines else []))
         config = folder / "node.yaml"
         self.credentials = Credentials(load_settings(config, environ), self.clock, [], config=config, environ=environ)
         self.credentials.start(lambda: None, Stopwatch(self.clock.seconds))
@@ -97,6 +97,17 @@ def test_once_the_files_are_plain_the_setting_may_go(tmp_path):
     node.configure()
     (tmp_path / "old.key").unlink()
     assert node.wait()[0] is False
+
+
+def test_an_unencrypted_node_notices_a_config_whose_key_file_is_missing(tmp_path):
+    node = WatchingNode(tmp_path)
+    assert node.wait() == (False, [])
+    node.configure("data_key_file: new.key")
+    is_refused, (line,) = node.wait()
+    assert (is_refused, "could not start again" in line) == (True, True)
+    node.write("new.key", NEW)
+    is_refused, (line,) = node.wait()
+    assert (is_refused, "needs a restart" in line) == (False, True)
 
 
 def test_a_half_written_file_is_not_refused(node):

@@ -1,5 +1,6 @@
 """The file that ``data_key_file`` names: how it is read, and what a start, ``--check`` and ``recover`` say without the key."""
 
+import errno
 import hashlib
 import os
 import sys
@@ -8,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.common.errors import StartError
 from minicloud.config import load_settings
@@ -166,6 +168,66 @@ def test_check_and_recover_name_the_missing_key_and_change_nothing(content, path
         assert "data-*.key" in said
         assert "damaged" not in said
     assert {file: file.read_bytes() for file in Path("data").rglob("*") if file.is_file()} == before
+
+
+def fail_with(monkeypatch, method, number):
+    """Root may open every file, and Windows has no modes, so the error is simulated."""
+    usual = getattr(Path, method)
+
+    def failing(path, *arguments, **options):
+        if path.name == "data.key":
+            raise OSError(number, os.strerror(number), str(path))
+        return usual(path, *arguments, **options)
+
+    monkeypatch.setattr(Path, method, failing)
+
+
+@pytest.mark.parametrize("method", ["stat", "open"])
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EIO], ids=["permission", "disk"])
+def test_a_key_file_that_cannot_be_opened_gets_its_cause_and_no_advice_for_a_lost_key(monkeypatch, method, number):
+    encrypted_folder()
+    settings = configure(KEY_A)
+    fail_with(monkeypatch, method, number)
+    assert refusal(settings).endswith(f": {os.strerror(number)}")
+
+
+def test_a_directory_in_the_place_of_the_key_file_is_called_one():
+    encrypted_folder()
+    Path("data.key").mkdir()
+    assert refusal(configure()) == "data_key_file: data.key: expected a regular file, not a directory"
+
+
+EMPTY, OVERRIDDEN = "data_key_file is empty", "own.key is not used, because MINICLOUD_DATA_KEY_FILE overrides"
+
+
+@pytest.mark.parametrize(
+    ("line", "variable", "warning"),
+    [
+        ("data_key_file:", None, EMPTY),
+        ("data_key_file: ''", None, EMPTY),
+        ("data_key_file: ${UNSET_KEY_FILE:-}", None, EMPTY),
+        ("", "", EMPTY),
+        ("data_key_file: own.key", "sealed.key", OVERRIDDEN),
+        ("", None, None),
+        ("", "sealed.key", None),
+        ("data_key_file: own.key", None, None),
+        ("data_key_file: own.key", "", None),
+        ("data_key_file: own.key", "./own.key", None),
+        ("data_key_file: ''", "sealed.key", None),
+        ("data_key_file: never-copied.key", "sealed.key", None),
+        ("data_key_file: ${MINICLOUD_DATA_KEY_FILE}", "sealed.key", None),
+    ],
+)
+def test_a_start_and_check_warn_of_a_setting_that_is_empty_or_overridden(monkeypatch, line, variable, warning):
+    if variable is not None:
+        monkeypatch.setenv("MINICLOUD_DATA_KEY_FILE", variable)
+    Path("own.key").write_text(KEY_B)
+    Path("sealed.key").write_text(KEY_A)
+    Path("node.yaml").write_text(CONFIG + line)
+    with capturedLogs() as events:
+        check(load_settings(Path("node.yaml"), os.environ))
+    said = [text for text in map(formatEvent, events) if "data_key_file" in text]
+    assert [warning in text for text in said] == ([True] if warning else [])
 
 
 @pytest.mark.medium
