@@ -1,7 +1,7 @@
 // A card for each member, with its role, health, lag, memory and disk.
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
-import { makeDataKey } from "./data-key.js";
+import { makeDataKey, showUnencrypted } from "./data-key.js";
 import { $, addPair, element, setText } from "../dom.js";
 import { setHidden } from "./focus.js";
 import { isUp, reachability, role } from "./health.js";
@@ -40,6 +40,8 @@ export function showCards(cluster, actions, isStale) {
     cards.delete(nodeId);
   }
   const isAnyEncrypted = cluster.members.some((member) => ownStatus(member, cluster.status)?.data_key_id);
+  const plain = sorted(cluster.members).filter((member) => ownStatus(member, cluster.status)?.data_key_id === "");
+  showUnencrypted(plain.map((member) => member.node_id), isAnyEncrypted);
   sorted(cluster.members).forEach((member, index) => {
     const { node_id: nodeId } = member;
     if (!cards.has(nodeId)) cards.set(nodeId, makeCard(nodeId, actions));

@@ -1,8 +1,18 @@
-// The part of a member's card that says how its data folder is encrypted.
+// Says how the members' data directories are encrypted: on each card, and in a line above the cards.
 
-import { addPair, element, setText } from "../dom.js";
+import { $, addPair, element, setText } from "../dom.js";
 
 /** @typedef {{data_key_id?: string | null, set_aside_folders?: string[]}} Status */
+
+/**
+ * Names the members that are known to be unencrypted, if any other member is encrypted.
+ * @param {string[]} plainIds
+ * @param {boolean} isAnyEncrypted
+ */
+export function showUnencrypted(plainIds, isAnyEncrypted) {
+  $("unencrypted").hidden = !isAnyEncrypted || plainIds.length === 0;
+  setText("unencrypted-text", `Not encrypted, unlike other members: ${plainIds.join(", ")}.`);
+}
 
 /** Returns the element, and a function that fills it. */
 export function makeDataKey() {
@@ -20,7 +30,9 @@ export function makeDataKey() {
     const folders = status?.set_aside_folders;
     const names = Array.isArray(folders) ? folders.join(", ") : "";
     root.hidden = !isShown;
-    setText(id, keyId === "" ? "plain" : (keyId ?? "unknown"));
+    if (keyId === null) setText(id, "unknown");
+    else setText(id, keyId === "" ? "plain" : `${keyId} (encrypted)`);
+    id.classList.toggle("plain", keyId === "");
     id.classList.toggle("unknown", keyId === null);
     setText(aside, names && `Never rewritten, so perhaps plain or under an old key: ${names}`);
   }

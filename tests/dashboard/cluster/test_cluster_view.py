@@ -106,7 +106,22 @@ async def test_the_cards_show_each_data_key_once_a_member_has_one(browser: Brows
     assert "Data key" not in await page.evaluate("document.querySelector('.nodes').innerText")
     change_status(nodes, "node2", data_key_id="0123456789abcdef", set_aside_folders=["damaged-1", "<b>"])
     await page.until("document.querySelectorAll('.node')[1].innerText.includes('old key: damaged-1, <b>')")
-    assert [card["Data key"] for card in await cards(page)] == ["plain", "0123456789abcdef", "unknown"]
+    assert [card["Data key"] for card in await cards(page)] == ["plain", "0123456789abcdef (encrypted)", "unknown"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_line_names_the_unencrypted_members_of_an_encrypted_cluster(browser: Browser, nodes: FakeNodes) -> None:
+    shown = "document.querySelector('#cluster').innerText"
+    change_status(nodes, "node1", data_key_id="")
+    page = await open_live(browser, nodes)
+    await page.until("document.querySelectorAll('.node-about')[1].textContent.includes('up ')")
+    assert "Not encrypted" not in await page.evaluate(shown)
+    verdict = await page.evaluate("document.querySelector('#banner-title').innerText")
+    change_status(nodes, "node2", data_key_id="0123456789abcdef")
+    await page.until(f"{shown}.includes('Not encrypted, unlike other members: node1.')")
+    assert await page.evaluate("document.querySelector('#banner-title').innerText") == verdict
+    change_status(nodes, "node1", data_key_id="0123456789abcdef")
+    await page.until(f"!{shown}.includes('Not encrypted')")
 
 
 @pytest_twisted.ensureDeferred

@@ -50,6 +50,7 @@ ELSEWHERE = {
     "systemd-recover": "tests/shipped/test_packaging.py",
     "systemd-seal": "tests/shipped/test_packaging.py",
     "systemd-unseal": "tests/shipped/test_packaging.py",
+    "new-data-key": "tests/shipped/guides/test_key_file_steps.py",
     "encryption": "tests/shipped/guides/test_encryption.py",
     "kubernetes": "tests/shipped/test_kubernetes.py",
     "kubernetes-update": "tests/shipped/test_kubernetes.py",

@@ -81,6 +81,7 @@ def test_a_cluster_is_encrypted_replaces_a_machine_changes_its_key_and_becomes_p
         operator.stop("10.0.0.8")
         operator.start("10.0.0.8")
         operator.wait_for(hosts)
-    assert "plain (node2)" in operator.run("cloudctl status")
+    status = operator.run("cloudctl status")
+    assert "plain (node2)" in status and "Not encrypted, unlike other members: node2." in status
     assert plain_machines(operator) == ["10.0.0.8"]
     assert operator.run(f"cloudctl get {SECRET_NAME} | cat").strip() == "hunter2"

@@ -30,6 +30,7 @@ TRAPS = {
 
 ON_LINUX_SERVERS = {
     "backup-machine",
+    "new-data-key",
     "systemd",
     "systemd-audit",
     "systemd-check",

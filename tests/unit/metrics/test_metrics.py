@@ -72,6 +72,7 @@ class MeasuredLeader:
 
 class Storage:
     snapshot_bytes = 2048
+    data_key_id = ""
 
 
 def samples(metrics: Metrics) -> dict[str, float]:
@@ -168,6 +169,12 @@ def test_there_are_metrics_of_the_garbage_collector(metrics: Metrics) -> None:
     before = gc.get_stats()[2]["collections"]
     found = samples(metrics)
     assert before <= found["python_gc_collections_total{generation=2}"] <= gc.get_stats()[2]["collections"]
+
+
+@pytest.mark.parametrize(("key_id", "value"), [("", 0), ("0123456789abcdef", 1)])
+def test_a_gauge_says_whether_the_data_is_encrypted(metrics: Metrics, monkeypatch, key_id: str, value: int) -> None:
+    monkeypatch.setattr(Storage, "data_key_id", key_id)
+    assert samples(metrics)["storage_encrypted"] == value
 
 
 def test_gauges_show_the_state_of_the_node(metrics: Metrics) -> None:

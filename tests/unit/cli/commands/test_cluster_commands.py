@@ -282,6 +282,7 @@ def test_status_check_fails_if_the_leader_has_no_key_of_an_issuer(
             {"data_key_id": "1f"},
             [
                 "Data keys: plain (node1), 1f (node2).",
+                "Not encrypted, unlike other members: node1. See docs/encryption.md#if-a-member-is-not-encrypted.",
                 "Never rewritten, so perhaps plain or under an old key: damaged-1 on node1.",
             ],
         ),
@@ -296,7 +297,7 @@ def test_status_gives_each_members_data_key_if_any_has_one(
     if second is not None:
         network.serve(OTHER, document(STATUS | {"node_id": "node2", "state": "Follower"} | second))
     said = cloudctl("status").err.splitlines()
-    assert [line for line in said if line.startswith(("Data keys", "Never"))] == lines
+    assert [line for line in said if line.startswith(("Data keys", "Not encrypted", "Never"))] == lines
 
 
 def test_status_check_exits_5_without_a_leader(network: Network, cloudctl: Cloudctl) -> None:
