@@ -36,10 +36,7 @@ def _better_leader(cluster: ClusterHealth, leader: Observed) -> Observed | None:
 
 
 def _working_issuers(node: Observed) -> set[str]:
-    """An older version does not say whether it has kept any key after a failed fetch."""
-    status = node.status
-    lacking = status.jwt_problems if status.issuers_without_keys is None else status.issuers_without_keys
-    return set(status.jwt_issuers or ()).difference(lacking)
+    return set(node.status.jwt_issuers or ()).difference(node.status.issuers_without_keys)
 
 
 def warnings(cluster: ClusterHealth) -> Iterator[Verdict]:
@@ -55,12 +52,10 @@ def warnings(cluster: ClusterHealth) -> Iterator[Verdict]:
 def _problems(node: Observed) -> Iterator[str]:
     """Each text follows the names of the nodes that it is about."""
     lacking = node.status.issuers_without_keys
-    reasons = dict.fromkeys(lacking or (), "the first fetch has not ended") | node.status.jwt_problems
+    reasons = dict.fromkeys(lacking, "the first fetch has not ended") | node.status.jwt_problems
     for issuer, reason in reasons.items():
-        if lacking is None:
-            effect = ""
-        elif issuer in lacking:
-            effect = " Without any key, all JWTs of that issuer fail there."
+        if issuer in lacking:
+            effect = "Without any key, all JWTs of that issuer fail there."
         else:
-            effect = " The last keys still work there, but JWTs with a new key fail."
-        yield f"cannot get the keys of {issuer}: {reason}.{effect}"
+            effect = "The last keys still work there, but JWTs with a new key fail."
+        yield f"cannot get the keys of {issuer}: {reason}. {effect}"

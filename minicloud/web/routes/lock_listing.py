@@ -16,7 +16,6 @@ from attrs import frozen
 from minicloud.common.durations import format_ttl
 from minicloud.common.limits import MAX_HOLDER_BYTES, MAX_PAGE_ITEMS
 from minicloud.http.messages import Result, json_line
-from minicloud.kv.commands import SPARED_LOCKS_FORMAT
 from minicloud.kv.owners import Owners
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import extras_of, fence_of
@@ -124,7 +123,7 @@ def _document(node: Node, owners: Owners, key: str) -> ListedLockDocument:
     if record is not None:
         shown.holder = record.value[:MAX_HOLDER_BYTES].decode("utf-8", "replace")
         shown.fence = None if (number := fence_of(record)) is None else f"{key}:{number}"
-        shown.survives_prefix_delete = bool(extras_of(record).ticket) and node.cluster_format >= SPARED_LOCKS_FORMAT
+        shown.survives_prefix_delete = bool(extras_of(record).ticket)
         left_s = node.expires_in(key, record)
         lease = store.leases.get(extras_of(record).lease)
         if lease is not None:

@@ -72,7 +72,6 @@ def test_a_node_without_any_key_is_told_from_one_with_its_last_keys():
     [
         (HAS_KEYS, "cloudctl transfer n3"),
         ({"jwt_issuers": {"a": "kv"}}, "cloudctl transfer n3"),
-        (HAS_KEYS | {"issuers_without_keys": None}, "would not help"),
         (HAS_NO_KEY, "would not help"),
         ({"jwt_issuers": {"other": "kv"}}, "would not help"),
     ],

@@ -5,7 +5,6 @@ import pytest
 from minicloud.kv import operations
 from minicloud.kv import store as store_module
 from minicloud.kv.commands import (
-    SPARED_LOCKS_FORMAT,
     Acquire,
     Add,
     Condition,
@@ -35,6 +34,7 @@ from minicloud.kv.outcomes import (
 )
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
+from minicloud.wire.handshake import OLDEST_PEER_FORMAT
 from tests.support.stores import state_of
 from tests.unit.kv.stores import store_of
 
@@ -53,7 +53,7 @@ def test_many_puts_have_the_same_revision_and_the_last_one_for_a_key_wins():
 def test_a_step_passes_a_limited_number_of_locks(monkeypatch):
     monkeypatch.setattr(store_module, "MAX_DELETED_KEYS", 2)
     locks = [Acquire(f"b/{number}", b"", 1000, "ticket") for number in range(3)]
-    store = store_of(Stamped(Put("b/z", b""), time_ms=1, format=SPARED_LOCKS_FORMAT), *locks)
+    store = store_of(Stamped(Put("b/z", b""), time_ms=1, format=OLDEST_PEER_FORMAT), *locks)
     assert store.apply(7, DeletePrefix("b/", spares_locks=True)) == DeletePrefixDone(7, 0, True, 2, after="b/1")
     assert store.apply(8, DeletePrefix("b/", spares_locks=True, after="b/1")) == DeletePrefixDone(8, 1, False, 1)
 

@@ -316,7 +316,7 @@ def test_members_notice_if_they_have_no_token_in_common(world, ours, theirs, dif
     one, other = world.pair(secret=b"old")
     one.links.use_tokens(ours)
     world.advance(0.1)
-    assert one.links.other_token_ids() == [], "an older version does not tell"
+    assert one.links.other_token_ids() == [], "the other node has not told its tokens yet"
     for node, tokens, secrets in ((other, theirs, [b"old", b"new"]), (one, ours, [b"new"])):
         node.links.use_secrets(secrets)
         node.links.use_tokens(tokens)

@@ -1,7 +1,5 @@
 """What a node gathers from the other members for /events: their rates, and since when a member is down."""
 
-import json
-
 import pytest
 from attrs import evolve
 
@@ -80,22 +78,6 @@ def test_samples_of_a_member_whose_clock_is_wrong_get_this_nodes_times(stage):
     stage.pass_time(0.5)
     own = [sample["at"] for sample in page.events("rates")[0]["samples"]]
     assert [sample["at"] for sample in gathered(page, "node3")] == pytest.approx(own, abs=0.05)
-
-
-def test_a_sample_of_an_older_version_lacks_only_the_forwarded_requests(stage):
-    stage.pass_time(1.2)
-    events = stage.servers["node3"].application.events
-    document = json.loads(stage.ask("/events?format=json", "node3").body)
-    (sample,) = document["rates"]["samples"]
-    document["rates"]["samples"] = [
-        {name: 7 for name in sample if not name.startswith("forwarded")} | {"at": sample["at"]}
-    ]
-    document["cluster"]["members"] = [{"node_id": "node3"}]
-    events.document = lambda *_: document
-    page = stage.watch()
-    stage.pass_time(0.3)
-    (found,) = gathered(page, "node3")
-    assert (found["puts_per_s"], found["forwarded_puts_per_s"]) == (7, 0)
 
 
 def test_forwarded_requests_are_marked_because_the_leader_counts_them_too(stage):

@@ -5,10 +5,11 @@ import json
 import pytest
 from twisted.internet.defer import succeed
 
-from minicloud.kv.commands import SPARED_LOCKS_FORMAT, PutMany
+from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import DeletePrefixDone
 from minicloud.node.errors import ProposalLost
 from minicloud.node.node import Node
+from minicloud.wire.handshake import OLDEST_PEER_FORMAT
 from tests.support.memory_http import CURL
 
 pytestmark = pytest.mark.forwarding
@@ -121,6 +122,6 @@ def test_a_delete_in_steps_counts_each_lock_once_also_in_a_retry(world, monkeypa
 
 def test_a_leader_that_is_about_to_raise_the_format_of_old_folders_spares_a_lock(world, monkeypatch):
     take_lock(world, "a/lock")
-    monkeypatch.setattr(Node, "cluster_format", SPARED_LOCKS_FORMAT - 1)
+    monkeypatch.setattr(Node, "cluster_format", OLDEST_PEER_FORMAT - 1)
     done = world.ask("DELETE", "/kv?prefix=a/").json
     assert (done["deleted"], done["kept_locks"]) == (0, 1)
