@@ -12,7 +12,10 @@ from tests.unit.web.guarded_routes import CASES, DECLARED, GUARDED, NDJSON, Righ
 from tests.unit.web.route_options import BodyField, options_of_route
 
 VALUE = b"value-Zq81xw"
-"""The value of the key ``@k``."""
+"""The value of the key ``@k``. There are also the counter ``@n``, the lock ``@lock``, and ``@leased`` with the lease."""
+
+DOCUMENT = b'{"host": "db1",\n "port": 5432}'
+"""The value of the key ``@json``, for an option that picks a line or a field."""
 
 FULL_BACKUP = with_checksum(
     b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":1,"keys":0,'

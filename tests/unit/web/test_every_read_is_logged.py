@@ -10,9 +10,10 @@ from typing import get_args
 import pytest
 
 from minicloud.kv.commands import Acquire, Delete, Put, PutMany, Verb
+from tests.sim.stage import settle
 from tests.unit.web.credentials import BEARER
 from tests.unit.web.guarded_routes import CASES, GUARDED, HIDDEN_KEYS, HIDDEN_VALUE, GuardedCluster
-from tests.unit.web.probes import FURTHER_CASES, OPEN, VALUE, cases_of, probes_of, values_in_cases
+from tests.unit.web.probes import DOCUMENT, FURTHER_CASES, OPEN, VALUE, cases_of, probes_of, values_in_cases
 from tests.unit.web.route_options import options_of_route
 
 NUMBER = b"739184620"  # The stored number has one more digit, so this is still there after an ``add``.
@@ -61,14 +62,16 @@ def store_values(stage, altered_keys):
     def stored(key, value):
         return value.translate(OTHER_BYTES) if key in altered_keys else value
 
-    values = {"app/k": VALUE, "app/n": NUMBER + b"0"} | dict.fromkeys(HIDDEN_KEYS, HIDDEN_VALUE)
+    values = {"app/k": VALUE, "app/n": NUMBER + b"0", "app/json": DOCUMENT} | dict.fromkeys(HIDDEN_KEYS, HIDDEN_VALUE)
+    stage.prepare()
     stage.world.apply(
         Put("app/k", stored("app/k", b"earlier")),
         PutMany(tuple((key, stored(key, value), 0) for key, value in values.items())),
+        Put("app/leased", stored("app/leased", b"10.0.0.7"), lease=stage.leases["app/"]),
         Delete("app/lock"),
         Acquire("app/lock", stored("app/lock", HOLDER), 3_600_000, f"ticket{stage.sent}"),
     )
-    stage.prepare()
+    settle(stage.world.cluster)
 
 
 def ask(stage, route, case, altered_keys=()):
@@ -141,7 +144,7 @@ def test_a_response_that_depends_on_a_value_has_a_line(shared_variants, route):
 class Twins:
     """Clusters of one node that get the same requests. Each but the first has other values in some keys."""
 
-    ALTERED_KEYS = ((), ("app/k",), ("app/n", "app/lock", *HIDDEN_KEYS))
+    ALTERED_KEYS = ((), ("app/k",), ("app/n", "app/json", "app/leased", "app/lock", *HIDDEN_KEYS))
 
     def __init__(self):
         self.stages = {keys: new_stage(voters=1) for keys in self.ALTERED_KEYS}
