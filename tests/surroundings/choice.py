@@ -13,6 +13,7 @@ MORE_JOBS = "tests/surroundings/more_jobs.md"
 OTHER_GUIDES = {
     "docs/production.md": "Its commands set up the machines of a cluster.",
     "docs/passwords.md": "It needs a cluster from init, three instances and typed input.",
+    "docs/environments.md": "It needs a cluster from init, and several services. test_environments.py runs it.",
     "docs/deployment.md": "Its commands set up the machines of a cluster.",
     "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
     "docs/web-services.md": "Its examples are parts of web services, and send nothing alone. test_python_programs.py runs them.",

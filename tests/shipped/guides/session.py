@@ -57,6 +57,7 @@ ELSEWHERE = {
     "production": "tests/shipped/guides/production_operator.py",
     "backup-machine": "tests/shipped/guides/production_operator.py",
     "passwords": "tests/shipped/guides/test_passwords.py",
+    "environments": "tests/shipped/guides/test_environments.py",
     "audit": "tests/shipped/guides/test_audit.py",
     "jwt-issuers": "tests/shipped/guides/test_jwts.py",
     "jwt-github": "tests/shipped/guides/test_jwts.py",
