@@ -134,6 +134,40 @@ def test_a_pipeline_sees_a_typo_and_a_new_machine_starts_with_what_has_worked(
 
 
 @pytest.mark.always
+def test_a_rendered_file_takes_part_in_a_rollout(node: Node, kv: Client, start: Start, tmp_path: Path) -> None:
+    template, file = tmp_path / "app.j2", tmp_path / "conf/app.conf"
+    template.write_text("{{ folder() | join(' ') }} {{ APP_HOST }}")
+    file.parent.mkdir()
+
+    def rollout() -> tuple[int, dict]:
+        options = ("--wait", "3m", "--expect", "1", "-o", "json", "-s", f"{node.host}:{node.http_port}")
+        done = run(tmp_path, CLOUDCTL, "rollout", "shop", *options, AUTH_TOKEN=TOKEN)
+        return done.returncode, json.loads(done.stdout)["services"][0]["instances"][0]
+
+    service = passed(start("one", *WATCHED, "--service", "shop", "--template", str(template), str(file)))
+    kv.put("shop/host", "db;2")
+    status, instance = rollout()
+    assert (status, instance["state"], file.read_text()) == (4, "refused", "host db1")
+    assert "{{ APP_HOST }} prints a special character" in instance["reason"]
+
+    kv.apply("shop/", {"HOST": "db1"}, exact=True)  # This changes the file, but no variable.
+    assert (rollout()[0], file.read_text()) == (0, "HOST db1")
+    (record,) = kv.list(f"{LOCK}/instances/")
+    assert not json.loads(record.value).get("ineffective_keys")
+    assert f"Changed: {file}." in service.messages()
+
+    kv.put("shop/exit", "1")
+    assert rollout()[0] == 4
+    wait_for(lambda: len(service.starts()) == 4, "the rollback", START_LIMIT_S)
+    assert file.read_text() == "HOST db1"
+
+    file.parent.rename(tmp_path / "elsewhere")
+    kv.apply("shop/", {"HOST": "db2"}, exact=True)
+    service.wait_for_message("has failed: cloudctl cannot write")
+    assert len(service.starts()) == 4
+
+
+@pytest.mark.always
 @posix
 def test_a_new_machine_names_the_revision_of_a_delete_that_has_failed(kv: Client, start: Start) -> None:
     needs_host = ("sh", "-c", 'test "$APP_HOST" && exec "$@"', "sh")

@@ -126,16 +126,23 @@ def _encoded_names(tree: nodes.Template) -> set[str]:
     """Return the template's own variables that only ever get values that fit into a URL."""
     unchecked = Counter(name.name for name in tree.find_all(nodes.Name) if name.ctx != "load")
     names: set[str] = set()
+    for target, value in _bindings(tree):
+        if isinstance(target, nodes.Name) and _fits_url(value, names):
+            unchecked[target.name] -= 1
+            if not unchecked[target.name]:
+                names.add(target.name)
+    return names
+
+
+def _bindings(tree: nodes.Template) -> Iterator[tuple[nodes.Node, nodes.Node]]:
     for statement in tree.find_all(nodes.Stmt):
         match statement:
-            case (
-                nodes.Assign(target=nodes.Name(name=name), node=value)
-                | nodes.For(target=nodes.Name(name=name), iter=value)
-            ) if _fits_url(value, names):
-                unchecked[name] -= 1
-                if not unchecked[name]:
-                    names.add(name)
-    return names
+            case nodes.Assign():
+                yield statement.target, statement.node
+            case nodes.For():
+                yield statement.target, statement.iter
+            case nodes.With():
+                yield from zip(statement.targets, statement.values, strict=True)
 
 
 def _quoting_filter(value: nodes.Node | None) -> str:
