@@ -66,6 +66,8 @@ ELSEWHERE = {
     "different-data": "tests/cluster/test_verification.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "nginx-reload": "tests/shipped/guides/test_nginx_reloads.py",
+    "kubernetes-secret": "tests/shipped/guides/test_config_files.py",
+    "docker-names": "tests/shipped/guides/test_config_files.py",
     "docker-failover": "tests/shipped/containers/walkthrough.py",
     "rollout-token": "tests/surroundings/test_rollouts.py",
     "rollout-instances": "tests/surroundings/test_rollouts.py",
@@ -108,7 +110,7 @@ ELSEWHERE = {
 }
 """Marks of commands that need root, a network, a container engine, other tools or much time, or never end, and the file that runs them."""
 
-RUN = ("sh", "python", "yaml", "json")
+RUN = ("sh", "python", "yaml", "json", "jinja")
 """Languages of blocks that a reader runs or saves, rather than only reads."""
 
 FOREGROUND = re.compile(r"^(?:\w+=\S+ )*twistd -n minicloud --config (?P<config>(?:\S+/)?(?P<node>[\w-]+)\.yaml)$")

@@ -1,4 +1,4 @@
-"""The guide to settings keeps a real nginx up to date."""
+"""The guide to config files keeps a real nginx up to date."""
 
 import os
 import signal
@@ -19,7 +19,7 @@ from tests.support.processes import START_LIMIT_S, environment
 
 pytestmark = pytest.mark.thorough
 
-EXAMPLES = {block.mark: block.text for block in blocks("docs/settings.md")}
+EXAMPLES = {block.mark: block.text for block in blocks("docs/config-files.md")}
 
 
 @contextmanager
@@ -53,7 +53,8 @@ def test_nginx_is_reloaded_once_for_each_good_change(tmp_path: Path) -> None:
     port, blue, green = free_ports(3)
     nginx = install_nginx(tmp_path, {"blue": blue, "green": green})
     (tmp_path / "update-nginx.sh").write_text(EXAMPLES["update-nginx.sh"].replace("/etc/nginx", str(tmp_path)))
-    commands = EXAMPLES["nginx-reload"].replace(":8080", f":{port}").replace(":8001", f":{blue}")
+    (tmp_path / "catalog.conf.j2").write_text(EXAMPLES["catalog.conf.j2"])
+    commands = EXAMPLES["nginx-reload"]
     messages = tmp_path / "messages"
 
     def is_served_by(backend: bytes) -> bool:
@@ -66,6 +67,7 @@ def test_nginx_is_reloaded_once_for_each_good_change(tmp_path: Path) -> None:
         node = stack.enter_context(nodes_in(tmp_path)).add("solo", bootstrap_expect=1).start().wait_ready()
         server = f"{node.host}:{node.http_port}"
         kv = stack.enter_context(Client(server))
+        kv.apply("catalog/", {"port": port, "upstreams/blue": f"127.0.0.1:{blue}"})
         wait_until_it_listens(blue, stack.enter_context(in_background(str(nginx))))
         programs = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
         variables = environment(MINICLOUD_SERVER=server, PATH=programs)
@@ -73,15 +75,15 @@ def test_nginx_is_reloaded_once_for_each_good_change(tmp_path: Path) -> None:
         stack.enter_context(in_background("sh", "-ec", commands, cwd=tmp_path, env=variables, stderr=log))
         wait_for(lambda: is_served_by(b"blue"), "the first config", START_LIMIT_S)
 
-        good_config = (tmp_path / "conf.d/shop.conf").read_text()
-        kv.put("proxy/backend", "no backend")
+        good_config = (tmp_path / "conf.d/catalog.conf").read_text()
+        kv.put("catalog/upstreams/blue", "127.0.0.1:no port")
         wait_for(lambda: "exited with status 1" in messages.read_text(), "the script's failure", START_LIMIT_S)
-        assert (tmp_path / "conf.d/shop.conf").read_text() == good_config
+        assert (tmp_path / "conf.d/catalog.conf").read_text() == good_config
 
         unused = {f"setting{number}": number for number in range(20)}
-        kv.apply("proxy/", {"listen": f"127.0.0.1:{port}", "backend": f"127.0.0.1:{green}", **unused}, exact=True)
+        kv.apply("catalog/", {"port": port, "upstreams/green": f"127.0.0.1:{green}", **unused}, exact=True)
         wait_for(lambda: is_served_by(b"green"), "the new config", START_LIMIT_S)
         # Its failure shows that all runs for the apply are over.
-        kv.delete("proxy/backend")
-        wait_for(lambda: "BACKEND: " in messages.read_text(), "the last run", START_LIMIT_S)
+        kv.delete("catalog/upstreams/green")
+        wait_for(lambda: "reads an empty folder" in messages.read_text(), "the last run", START_LIMIT_S)
         assert (tmp_path / "calls").read_text().count("-s reload") == 2
