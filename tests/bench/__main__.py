@@ -34,6 +34,7 @@ from tests.bench import (
     services,
     settings,
     streams,
+    templates,
     typed_settings,
     verifying,
 )
@@ -58,6 +59,7 @@ PARTS = {
     "callers": callers.measure_callers,
     "locks": locks.measure_locks,
     "run": settings.measure_run,
+    "templates": templates.measure_templates,
     "typed-settings": typed_settings.measure_typed_settings,
     "services": services.measure_services,
     "distance": distance.measure_distance,

@@ -7,12 +7,13 @@ import subprocess
 import time
 from functools import partial
 from operator import attrgetter
+from pathlib import Path
 from statistics import median_low
 
 from attrs import frozen
 
 from tests.bench.run import BenchmarkRun, print_head, print_row, ratio_of
-from tests.support.processes import PYTHON_M_CLOUDCTL, environment
+from tests.support.processes import PYTHON_M_CLOUDCTL, TOP, environment
 
 SETTINGS = 100
 
@@ -52,11 +53,11 @@ def measure_run(run: BenchmarkRun) -> None:
         print_row(name, *cells)
 
 
-def start(port: int, arguments: tuple[str, ...]) -> Start:
-    """Run cloudctl to its end. The time includes that of its program."""
-    variables = environment(MINICLOUD_SERVER=f"127.0.0.1:{port}")
+def start(port: int, arguments: tuple[str, ...], checkout: Path = TOP, folder: Path | None = None) -> Start:
+    """Run a checkout's cloudctl in a folder to its end. The time includes that of its program."""
+    variables = environment(MINICLOUD_SERVER=f"127.0.0.1:{port}", PYTHONPATH=str(checkout))
     began = time.perf_counter()
-    process = subprocess.Popen([*PYTHON_M_CLOUDCTL, *arguments], env=variables, stdout=subprocess.DEVNULL)
+    process = subprocess.Popen([*PYTHON_M_CLOUDCTL, *arguments], cwd=folder, env=variables, stdout=subprocess.DEVNULL)
     _, status, usage = os.wait4(process.pid, 0)
     elapsed_s = time.perf_counter() - began
     process.returncode = os.waitstatus_to_exitcode(status)
