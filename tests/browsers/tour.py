@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from selenium.webdriver import Keys
+from selenium.webdriver import ActionChains, Keys
 
 from tests.browsers.drivers import ENGINES, Window, start
 from tests.dashboard.support.pairs_page import SHOP, STAGING, values_in, with_two_folders
@@ -18,6 +18,16 @@ from tests.dashboard.support.real_node import TOKEN, node_with_token
 from tests.dashboard.support.services_page import FAILED, publish, record
 from tests.support.cluster import Node
 from tests.support.processes import set_frozen
+
+COVER_THE_SWITCH = """
+const {left, top, width, height} = document.getElementById("show-secrets").getBoundingClientRect();
+const cover = Object.assign(document.createElement("button"), {id: "cover", onclick: () => cover.remove()});
+cover.style.cssText = `position: fixed; z-index: 9; padding: 0; min-height: 0;
+    left: ${left}px; top: ${top}px; width: ${width}px; height: ${height}px`;
+document.body.append(cover);
+window.presses = [];
+addEventListener("mousedown", ({detail, target}) => presses.push([detail, target === cover]), {capture: true});
+"""
 
 
 @pytest.fixture
@@ -40,6 +50,29 @@ def test_the_main_jobs_work(node: Node, window: Window) -> None:
     delete_a_folder_and_undo(node, window)
     edit_a_folder(node, window)
     follow_a_service_through_a_timeout(node, window)
+    assert window.uncaught_errors() == []
+
+
+def test_a_second_click_or_enter_does_no_harm(node: Node, window: Window) -> None:
+    window.open(f"{node.url}/dashboard#cluster")
+    sign_in(window)
+    run = window.driver.execute_script
+
+    # The first click removes a button, as closing a dialog does. The second lands on the switch behind it.
+    run(COVER_THE_SWITCH)
+    ActionChains(window.driver).double_click(window.find("#cover")).perform()
+    assert run("return [presses, document.getElementById('show-secrets').checked]") == [[[1, True], [2, False]], False]
+
+    ActionChains(window.driver).double_click(window.find("#keys-title")).perform()
+    assert run("return String(getSelection())").strip() == "Keys"
+
+    window.click("#new-key")
+    window.fill("#key", "password")
+    window.fill("#value", "hunter2")
+    window.find("#save").send_keys(Keys.ENTER)
+    window.until_text("#value-message", "Created")
+    ActionChains(window.driver).send_keys(Keys.ENTER).perform()
+    assert run("return document.getElementById('editor').hidden")
     assert window.uncaught_errors() == []
 
 

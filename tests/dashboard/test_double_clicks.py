@@ -1,4 +1,4 @@
-"""The second click of a double click presses no button that writes, wherever it lands."""
+"""The second click of a double click presses no button that writes, and does nothing on another element."""
 
 import json
 
@@ -106,3 +106,39 @@ async def test_a_double_tap_on_a_row_reveals_no_password(browser, nodes):
         assert "hunter2" not in await keys.value()
     await keys.page.click("reveal")
     await keys.page.until_text("value-text", "hunter2")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_second_click_on_another_element_is_ignored(browser, nodes):
+    nodes.put("pool", b"5")
+    keys = await KeysPage.open_key(browser, nodes, "pool")
+    page = keys.page
+    await page.click("edit")
+    for element in ("#show-secrets", "label.switch", "#to-locks", "#note", "#keys-title"):
+        await page.click_on(f"document.querySelector('{element}')", count=2)
+        state = "[document.getElementById('show-secrets').checked, location.hash, document.activeElement.id]"
+        assert await page.evaluate(state) == [False, "#keys/pool", "value"], element
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_double_click_on_one_element_selects_a_word_or_ticks_twice(browser, nodes):
+    page = (await KeysPage.open(browser, nodes)).page
+    for count in (1, 2):
+        await page.click_on("document.getElementById('keys-title')", count=count)
+    assert await page.evaluate("String(getSelection())") == "Keys"
+    for count, is_ticked in ((1, True), (2, False)):
+        await page.click_on("document.querySelector('label.switch')", count=count)
+        assert await page.evaluate("document.getElementById('show-secrets').checked") is is_ticked
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_second_enter_on_save_does_not_open_the_editor_again(browser, nodes):
+    nodes.put("password", b"old")
+    keys = await KeysPage.open_key(browser, nodes, "password")
+    await keys.begin_edit("hunter2")
+    await keys.page.evaluate("document.getElementById('save').focus()")
+    await keys.page.press("Enter")
+    await keys.message("Saved")
+    await keys.page.press("Enter")
+    assert await keys.page.focused() == "value-text"
+    assert not await keys.is_visible("editor") and "hunter2" not in await keys.value()

@@ -82,7 +82,8 @@ async def test_a_key_is_written_with_the_keyboard_alone(browser: Browser, nodes:
     await keys.page.type("v")
     await keys.page.press("Enter", modifiers=CTRL)
     await keys.message("Created")
-    assert await keys.page.focused() == "edit"
+    assert await keys.page.focused() == "value-text"
+    await keys.page.press("Tab")
     await keys.page.press("Enter")
     await keys.page.type("w")
     await keys.page.press("s", modifiers=CTRL)

@@ -247,7 +247,7 @@ async def _delete(keys: KeysPage) -> None:
 @pytest.mark.parametrize(
     ("act", "stored", "message", "focused"),
     [
-        (_save, b"A", "Saved", "edit"),
+        (_save, b"A", "Saved", "value-text"),
         (_save, b"theirs", "Not saved", "keep-editing"),
         (_delete, b"A", "Deleted", "no-value-action"),
     ],
