@@ -30,6 +30,9 @@ LOSE_RESPONSE = """requests.replacement = (path, method) => {
     return null;
 }"""
 
+BANNER_IS_GONE = """document.getElementById("folder-message").textContent === "" &&
+    document.querySelector(".folder-outcome > button:not([hidden])") === null"""
+
 IS_SETTLED = "document.getElementById('undo-folder').ariaBusy === 'false'"
 """The page has decided whether to offer an undo."""
 
@@ -202,13 +205,27 @@ async def test_no_undo_is_offered_if_all_keys_expire(node: Node, browser: Browse
 
 
 @pytest_twisted.ensureDeferred
-async def test_the_undo_goes_once_another_client_has_undone_the_delete(node: Node, browser: Browser) -> None:
+async def test_the_banner_goes_once_another_client_has_undone_the_delete(node: Node, browser: Browser) -> None:
     keys = await begin_delete(browser, node)
     await confirm(keys, "Deleted 2 keys")
     await keys.wait_for("undo-folder")
     revision = send(node, "GET", "/history/shop/pool")["versions"][0]["revision"]
     assert send(node, "POST", f"/undo?revision={revision}")["written"] == 2
-    await keys.page.until("document.getElementById('undo-folder').hidden")
+    await keys.page.until(BANNER_IS_GONE)
+
+
+@pytest.mark.parametrize("cause", ["dismissed", "next result"])
+@pytest_twisted.ensureDeferred
+async def test_the_banner_does_not_stay_for_ever(node: Node, browser: Browser, cause: str) -> None:
+    keys = await begin_delete(browser, node)
+    await confirm(keys, "Deleted 2 keys")
+    await keys.wait_for("undo-folder")
+    if cause == "dismissed":
+        await keys.page.click("dismiss-folder")
+        assert await keys.page.focused() == "keys-title"
+    else:
+        await keys.create("shopping-list", "v")
+    assert await keys.page.evaluate(BANNER_IS_GONE)
 
 
 @pytest_twisted.ensureDeferred
@@ -223,6 +240,7 @@ async def test_held_locks_stay_and_the_dialog_warns_of_those_of_sessions(node: N
     warning = await keys.page.text("question-warning")
     assert "This frees 1 held lock: shop/consul." in warning and "1 key expires" in warning
     await confirm(keys, f"Deleted {total + 1} keys under “shop/”. 1 held lock stayed.")
+    await keys.page.until(IS_SETTLED)
     await keys.page.click("delete-folder")
     await keys.page.until_text("folder-message", "Nothing to delete: the folder has only 1 held lock")
     assert send(node, "DELETE", "/kv/shop/lock")["deleted"]
