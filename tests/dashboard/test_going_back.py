@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from urllib.parse import quote
 
 import pytest
 import pytest_twisted
@@ -137,7 +138,7 @@ async def test_it_warns_of_what_the_history_has_lost(node: Node, browser: Browse
 
 @pytest.mark.parametrize("is_limited", [False, True], ids=["administrator", "limited token"])
 @pytest_twisted.ensureDeferred
-async def test_the_question_names_a_rename_into_the_folder(node: Node, browser: Browser, is_limited: bool) -> None:
+async def test_the_question_names_a_move_into_the_folder(node: Node, browser: Browser, is_limited: bool) -> None:
     folder = f"renamed-{is_limited}/"
     apply(node, "legacy/", {"host": "db1"})
     good = apply(node, folder, {"pool": "5"})
@@ -147,10 +148,41 @@ async def test_the_question_names_a_rename_into_the_folder(node: Node, browser: 
     keys = await open_changes(browser, node, folder, token)
     page = keys.page
     await page.click(f"go-back-{good}")
-    await page.until_text("question-warning", "may delete the only copy of a value. Undo that revision first.")
+    await page.until_text("question-warning", "may delete the only copy, so undo that revision first.")
+    assert "rename" not in await page.text("question-warning"), "an apply of several folders looks the same"
     assert (await page.text("question-warning")).startswith(f"Revision {moved} ")
     assert ("“legacy/host”" in await page.text("question-warning")) is not is_limited
     await keys.answer("no")
     await page.click(f"go-back-{moved}")
     await page.until_text("question-title", f"revision {moved}?")
     assert await page.text("question-warning") == ""
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_typed_prefix_is_kept_by_a_reload_and_by_back(node: Node, browser: Browser) -> None:
+    for folder in ("first/", "second & last/"):
+        apply(node, quote(folder), GOOD)
+    page = (await open_keys(browser, node)).page
+
+    async def until_shown(prefix: str, url_hash: str) -> None:
+        await page.until(f"document.getElementById('recent-prefix').value === {json.dumps(prefix)}")
+        await page.until(f"location.hash === {json.dumps(url_hash)}")
+        await page.until(f"document.querySelector('#recent-log .key-link')?.text.startsWith({json.dumps(prefix)})")
+
+    await page.click("to-recent")
+    await until_shown("", "#recent")
+    for prefix in ("first/", "second & last/"):
+        await page.fill("recent-prefix", prefix)
+        await page.press("Enter")
+    loaded = page.next_load()
+    await page.command("Page.reload")
+    await loaded
+    await until_shown("second & last/", "#recent/prefix=second+%26+last%2F")
+    for shown in (("first/", "#recent/prefix=first%2F"), ("", "#recent")):
+        await page.evaluate("history.back()")
+        await until_shown(*shown)
+    await page.evaluate("history.forward()")
+    await until_shown("first/", "#recent/prefix=first%2F")
+    for view in ("locks", "recent"):
+        await page.click(f"to-{view}")
+    await until_shown("first/", "#recent/prefix=first%2F")
