@@ -51,9 +51,10 @@ async def test_a_phone_has_two_rows_even_with_long_names(browser: Browser, nodes
     for state in ("live", "stale"):
         height, width = await page.evaluate(
             f"""(() => {{
-                for (const id of ["served-node", "verdict-title", "live-text", "token-state"]) {{
+                for (const id of ["served-node", "live-text", "token-state"]) {{
                     document.getElementById(id).textContent = "a text that is much too long";
                 }}
+                document.getElementById("verdict-title").textContent = "Data folder unreachable";
                 document.getElementById("live").dataset.state = "{state}";
                 document.getElementById("polling").hidden = false;
                 return [document.querySelector(".top").offsetHeight, document.documentElement.scrollWidth];
@@ -79,18 +80,19 @@ async def test_the_polling_notice_moves_neither_the_verdict_nor_a_control(browse
         assert with_notice == without_notice, width
 
 
+@pytest.mark.parametrize("verdict", ["At risk", "Too many waiters for locks"])
 @pytest_twisted.ensureDeferred
-async def test_big_text_leaves_the_verdict_whole(browser: Browser, nodes: FakeNodes) -> None:
-    nodes.down.add("node3")
+async def test_big_text_leaves_the_verdict_whole(browser: Browser, nodes: FakeNodes, verdict: str) -> None:
     page = await open_cluster(browser, nodes)
-    await page.until_text("verdict-title", "At risk")
-    for size in (20, 24, 32):
+    for size in (16, 20, 24, 32):
         await page.command("Page.setFontSizes", fontSizes={"standard": size})
         for width in (1400, 1280, 1200, 900, 560, 390):
             await page.resize(width, 600)
             await page.until(f"innerWidth === {width}")
             shown, needed, right = await page.evaluate(
-                """((title) => [title.clientWidth, title.scrollWidth, title.getBoundingClientRect().right])(
-                    document.getElementById("verdict-title"))"""
+                f"""((title) => {{
+                    title.textContent = "{verdict}";
+                    return [title.clientWidth, title.scrollWidth, title.getBoundingClientRect().right];
+                }})(document.getElementById("verdict-title"))"""
             )
             assert 0 < needed <= shown and right <= width, (size, width)
