@@ -680,3 +680,13 @@ async def test_a_search_text_gets_into_a_url_only_as_an_existing_folder(
     await table.until_shown(title)
     urls = [await table.page.evaluate("location.href"), *table.page.requests.values()]
     assert [url for url in urls if "hunter" in url] == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_save_that_only_deletes_keys_says_so(node: Node, browser: Browser) -> None:
+    table = await open_keys(browser, node)
+    await table.follow_link("shop/")
+    await table.page.click("folder-edit")
+    for name in ("db/host", "level"):
+        await table.press(f"Delete {name}")
+    await table.save("Deleted 2 keys in “shop/” at revision")
