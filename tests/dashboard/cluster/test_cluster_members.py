@@ -53,6 +53,8 @@ async def test_a_rejected_node_can_be_corrected(browser: Browser, nodes: FakeNod
     assert "no vote. The failure tolerance stays at 1." in await consequences(page)
     await page.click("confirm-apply")
     await page.until_text("confirm-message", "an address that others can reach")
+    message = await page.text("confirm-message")
+    assert "The Raft address (raft_addr) is not valid" in message and "`$." not in message
     assert await page.evaluate(CONFIRMING)
     await page.click("confirm-cancel")
     assert await page.evaluate("document.getElementById('add-raft').value") == "0.0.0.0:9914", (
