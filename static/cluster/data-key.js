@@ -1,6 +1,7 @@
 // Says how the members' data directories are encrypted: on each card, and in a line above the cards.
 
 import { $, addPair, element, setText } from "../dom.js";
+import { setHidden } from "./focus.js";
 
 /** @typedef {{data_key_id?: string | null, set_aside_folders?: string[]}} Status */
 
@@ -10,7 +11,7 @@ import { $, addPair, element, setText } from "../dom.js";
  * @param {boolean} isAnyEncrypted
  */
 export function showUnencrypted(plainIds, isAnyEncrypted) {
-  $("unencrypted").hidden = !isAnyEncrypted || plainIds.length === 0;
+  setHidden($("unencrypted"), !isAnyEncrypted || plainIds.length === 0);
   setText("unencrypted-text", `Not encrypted, unlike other members: ${plainIds.join(", ")}.`);
 }
 
