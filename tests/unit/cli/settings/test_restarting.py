@@ -121,11 +121,15 @@ def test_the_end_of_a_lapsed_key_is_a_delete_and_a_renewal_is_nothing(scene: Res
     assert (scene.hosts, len(reads)) == (["db0", None], 3)
 
 
-def test_a_start_is_not_refused_for_a_cached_setting_that_has_got_a_ttl(scene: RestartScene, tmp_path) -> None:
-    options = ("--allow-empty", "--cache", str(tmp_path / "cache"))
+@pytest.mark.parametrize(("end", "later"), [("expiry", [None]), ("db1", ["db1"]), ("db0", [])])
+def test_a_start_keeps_a_cached_setting_for_as_long_as_its_key_is_lapsed(scene: RestartScene, tmp_path, end, later):
+    options = ("--cache", str(tmp_path / "cache"), *["--allow-empty"] * (end == "expiry"))
     scene.run(1, *options)
-    scene.network.result(scene.kv.put("shop/host", "standby", ttl="1h"))
-    assert (scene.run(3, *options).err, scene.hosts) == ("", ["db0", None])
+    scene.network.result(scene.kv.put("shop/host", "standby", ttl="6s"))
+    if end != "expiry":
+        scene.at(4, scene.kv.put, "shop/host", end)
+    assert scene.run(12, *options).err.startswith(f"cloudctl: Warning: 'shop/host': {LAPSED_FAULT}. Using its cached")
+    assert scene.hosts == ["db0", "db0", *later]
 
 
 OVERRIDE = ("--override", "berlin/")
