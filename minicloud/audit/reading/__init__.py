@@ -4,9 +4,9 @@
 ``answers``, which keeps those that the question needs in ``tables``. From them, ``tokens`` follows
 the rights to a key, ``values`` what its readers have seen, and ``secrets`` what a person knows.
 
-``archive`` itself keeps only an outline of the files: their *segments*. From that outline,
+``archive`` itself keeps only an outline of the files: their *sections*. From that outline,
 ``cluster_logs`` works out which changes are missing or were undone. ``nodes`` says how each node's
-folders have followed each other, from ``chains`` and ``memberships``, and ``lost_reads`` what was
+directories have followed each other, from ``chains`` and ``memberships``, and ``lost_reads`` what was
 lost with them. ``evidence`` puts all that into sentences.
 
 ``cloudctl`` imports this package, so it must not import the node's packages.

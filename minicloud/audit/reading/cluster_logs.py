@@ -1,6 +1,6 @@
 """Joins the changes of a cluster's nodes, and finds those that are missing or undone.
 
-If all data folders were put back to an earlier state, the cluster forgets its later changes, and
+If all data directories were restored to an earlier state, the cluster forgets its later changes, and
 uses their revisions again. No line says so. But the files then disagree: one has a line for a
 revision, and another has a different line for it, or none.
 """
@@ -15,11 +15,11 @@ from operator import itemgetter, lshift, or_
 from typing import NamedTuple
 
 from minicloud.audit.format import CHANGES
-from minicloud.audit.reading.archive import Archive, RevisionRange, Segment
+from minicloud.audit.reading.archive import Archive, RevisionRange, Section
 from minicloud.audit.reading.lines import ALWAYS, FOREVER, milliseconds
 from minicloud.common.timestamps import time_text
 
-# An *entry* is a revision and its time in one number, because a million tuples would take 120 MB.
+# A *point* is a revision and its time in one number, because a million tuples would take 120 MB.
 _TIME_BITS = 48
 _TIME_MASK = 2**_TIME_BITS - 1
 
@@ -46,7 +46,7 @@ class Hole(NamedTuple):
 
 
 class _Cover(NamedTuple):
-    """What a range covers, in the light of the segments around it."""
+    """What a range covers, in the light of the sections around it."""
 
     low: int
     began: str
@@ -56,20 +56,20 @@ class _Cover(NamedTuple):
 
 
 class ClusterLog:
-    def __init__(self, segments: list[Segment]) -> None:
-        """``segments`` has all changes of one cluster."""
-        self.segments = segments
-        self.began = min(segment.first.time or segment.began for segment in segments)
-        self._ranges = [part for segment in segments for part in segment.ranges]
+    def __init__(self, sections: list[Section]) -> None:
+        """``sections`` has all changes of one cluster."""
+        self.sections = sections
+        self.began = min(section.first.time or section.began for section in sections)
+        self._ranges = [part for section in sections for part in section.ranges]
         everything: list[int] = []
         for part in self._ranges:
             everything += map(or_, map(lshift, part.revisions, repeat(_TIME_BITS)), part.times)
         everything.sort()
-        self._entries = list(map(itemgetter(0), groupby(everything)))
+        self._points = list(map(itemgetter(0), groupby(everything)))
         self.last_revision = max((part.high for part in self._ranges), default=0)
         self.rollbacks = self._find_rollbacks()
         self.holes = sorted(set(self._find_holes()))
-        self._entries = []
+        self._points = []
 
     def position(self, revision: int, time: str) -> tuple[int, int]:
         """Return a key that sorts changes in the order in which they were made."""
@@ -78,7 +78,7 @@ class ClusterLog:
     @property
     def newest_time(self) -> str:
         """The time of the last change. An earlier one may have a later time, by a wrong clock."""
-        lines = [(segment.last.revision or 0, segment.last.time or ALWAYS) for segment in self.segments]
+        lines = [(section.last.revision or 0, section.last.time or ALWAYS) for section in self.sections]
         newest = max(self.position(*line) for line in lines)
         return min(time for revision, time in lines if self.position(revision, time) == newest)
 
@@ -102,14 +102,14 @@ class ClusterLog:
                 _revision_before(part, following) >= first for part in self._ranges
             ):
                 continue
-            later = map(_parts, self._entries[self._index_of(first) :])
+            later = map(_parts, self._points[self._index_of(first) :])
             undone = (each for each in later if time_ms <= each[1] < newer_ms)
             last, after_ms = max(undone, key=lambda each: each[::-1])
             rollbacks.append(Rollback(first, last, after_ms, newer_ms))
         return rollbacks
 
     def _contradictions(self, part: RevisionRange) -> Iterator[tuple[int, int, int]]:
-        """Find entries of other ranges that this one passes over. Each contradicts its next entry.
+        """Find points of other ranges that this one passes over. Each contradicts its next point.
 
         Yield the time of the newer of the two, the older one, and the newer one. Leave out those
         that tell of the same rollback again.
@@ -123,19 +123,19 @@ class ClusterLog:
         found_ms = 0
         is_undone = False
         for index in range(begin, end):
-            revision, time_ms = _parts(entry := self._entries[index])
+            revision, time_ms = _parts(point := self._points[index])
             if time_ms < found_ms:
                 continue
             own = bisect_left(part.revisions, revision)
             if time_ms < part.times[own]:
                 found_ms = part.times[own]
-                yield found_ms, entry, _entry(part.revisions[own], found_ms)
+                yield found_ms, point, _point(part.revisions[own], found_ms)
             elif time_ms > part.times[own] and not is_undone:
                 is_undone = True
-                yield time_ms, _entry(part.revisions[own], part.times[own]), entry
+                yield time_ms, _point(part.revisions[own], part.times[own]), point
 
     def _index_of(self, revision: int) -> int:
-        return bisect_left(self._entries, _entry(revision, 0))
+        return bisect_left(self._points, _point(revision, 0))
 
     # Revisions that no node has
 
@@ -163,56 +163,56 @@ class ClusterLog:
 
     def _hole(self, first: int, last: int, until: str) -> Hole:
         index = self._index_of(first)
-        earlier = (_time_of(self._entries[each]) for each in reversed(range(index)))
+        earlier = (_time_of(self._points[each]) for each in reversed(range(index)))
         since = next(earlier, ALWAYS)
         if since <= until:
             return Hole(first, last, since, until)
         # A clock has gone back, so the lines may have the times from before that, or from after.
-        later = (_time_of(self._entries[each]) for each in range(self._index_of(last + 1), len(self._entries)))
+        later = (_time_of(self._points[each]) for each in range(self._index_of(last + 1), len(self._points)))
         earliest = next((time for time in earlier if time <= until), ALWAYS)
         return Hole(first, last, earliest, next((time for time in later if time >= since), FOREVER))
 
     def _covers(self) -> Iterator[_Cover]:
         by_node = defaultdict(list)
-        for segment in self.segments:
-            by_node[segment.node].append(segment)
-        for segments in by_node.values():
-            ends = {segment.end for segment in segments}
+        for section in self.sections:
+            by_node[section.node].append(section)
+        for sections in by_node.values():
+            ends = {section.end for section in sections}
             # The last line of each of these revisions is in a file that we lack.
-            unfinished = {segment.revision_before for segment in segments if segment.previous not in ends}
+            unfinished = {section.revision_before for section in sections if section.previous not in ends}
             reached = 0
-            for segment in sorted((each for each in segments if each.ranges), key=lambda each: each.ranges[0].low):
-                yield from _covers_of(segment, reached, unfinished)
-                reached = max(reached, *(part.high for part in segment.ranges))
+            for section in sorted((each for each in sections if each.ranges), key=lambda each: each.ranges[0].low):
+                yield from _covers_of(section, reached, unfinished)
+                reached = max(reached, *(part.high for part in section.ranges))
 
 
-def _covers_of(segment: Segment, reached: int, unfinished: set[int | None]) -> Iterator[_Cover]:
-    """``reached`` is the highest revision in the node's earlier segments."""
-    ended_ms = max((part.times[-1] for part in segment.ranges if part.times), default=0)
-    for part in segment.ranges:
+def _covers_of(section: Section, reached: int, unfinished: set[int | None]) -> Iterator[_Cover]:
+    """``reached`` is the highest revision in the node's earlier sections."""
+    ended_ms = max((part.times[-1] for part in section.ranges if part.times), default=0)
+    for part in section.ranges:
         low, high = part.low, part.high
-        if part is segment.ranges[0] and segment.is_unchained and reached:
-            low = min(low, reached + 1)  # 0.22 cannot show that a piece is missing.
-        if part is segment.ranges[-1] and (segment.precedes_damage or high in unfinished):
+        if part is section.ranges[0] and section.is_unchained and reached:
+            low = min(low, reached + 1)  # 0.22 cannot show that a rotated file is missing.
+        if part is section.ranges[-1] and (section.precedes_damage or high in unfinished):
             high -= 1
         yield _Cover(low, part.began, high, part.high, part.times[-1] if part.times else ended_ms)
 
 
-def _entry(revision: int, time_ms: int) -> int:
+def _point(revision: int, time_ms: int) -> int:
     return revision << _TIME_BITS | time_ms
 
 
-def _parts(entry: int) -> tuple[int, int]:
-    return entry >> _TIME_BITS, entry & _TIME_MASK
+def _parts(point: int) -> tuple[int, int]:
+    return point >> _TIME_BITS, point & _TIME_MASK
 
 
-def _time_of(entry: int) -> str:
-    return time_text(entry & _TIME_MASK) or ALWAYS
+def _time_of(point: int) -> str:
+    return time_text(point & _TIME_MASK) or ALWAYS
 
 
-def _revision_before(part: RevisionRange, entry: int) -> int:
-    """Return 0 unless the part has the entry, and an earlier one."""
-    revision, time_ms = _parts(entry)
+def _revision_before(part: RevisionRange, point: int) -> int:
+    """Return 0 unless the part has the point, and an earlier one."""
+    revision, time_ms = _parts(point)
     index = bisect_left(part.revisions, revision)
     has_both = 0 < index < len(part.revisions) and (part.revisions[index], part.times[index]) == (
         revision,
@@ -224,20 +224,20 @@ def _revision_before(part: RevisionRange, entry: int) -> int:
 def logs_of_clusters(archive: Archive) -> dict[str, ClusterLog]:
     """Return the log of each cluster, the oldest first."""
     by_cluster = defaultdict(list)
-    for segment in archive.segments:
-        if segment.stem == CHANGES:
-            by_cluster[segment.cluster].append(segment)
-    cluster_logs = {cluster: ClusterLog(segments) for cluster, segments in by_cluster.items()}
+    for section in archive.sections:
+        if section.stem == CHANGES:
+            by_cluster[section.cluster].append(section)
+    cluster_logs = {cluster: ClusterLog(sections) for cluster, sections in by_cluster.items()}
     return dict(sorted(cluster_logs.items(), key=lambda item: item[1].began))
 
 
 def ends_of_clusters(cluster_logs: dict[str, ClusterLog]) -> dict[str, str]:
-    """Return when each cluster was given up, if one of its folders goes on with another."""
+    """Return when each cluster was given up, if one of its directories goes on with another."""
     ends: dict[str, str] = {}
     for cluster, log in cluster_logs.items():
-        folders = {segment.folder for segment in log.segments}
-        ended = max(segment.ended for segment in log.segments)
+        directories = {section.directory for section in log.sections}
+        ended = max(section.ended for section in log.sections)
         for other in cluster_logs.values():
-            if other.began > ended and any(segment.folder in folders for segment in other.segments):
+            if other.began > ended and any(section.directory in directories for section in other.sections):
                 ends.setdefault(cluster, other.began)
     return ends

@@ -39,16 +39,16 @@ MAX_LINE_BYTES = 4 * 1024 * 1024  # The longest line, for a token with all its p
 DAMAGED = b"?"  # Stands for a part of a file that cannot be split into lines.
 
 
-def find_files(folders: Iterable[Path]) -> dict[str, list[Path]]:
-    """Return the files of each stem. Raises OSError, also if a folder cannot be read."""
+def find_files(directories: Iterable[Path]) -> dict[str, list[Path]]:
+    """Return the files of each stem. Raises OSError, also if a directory cannot be read."""
     found: dict[str, list[Path]] = {CHANGES: [], ACCESS: []}
     visited = set()
-    waiting = list(folders)
-    for folder in waiting:
-        if (real := folder.resolve()) in visited:
+    waiting = list(directories)
+    for directory in waiting:
+        if (real := directory.resolve()) in visited:
             continue
         visited.add(real)
-        for path in sorted(folder.iterdir()):
+        for path in sorted(directory.iterdir()):
             if path.is_dir():
                 waiting.append(path)
             elif (name := _NAME.fullmatch(path.name)) and path.is_file() and not _is_sidecar(path):

@@ -1,4 +1,4 @@
-"""Works out when each node was a member, and with which data folder."""
+"""Works out when each node was a member, and with which data directory."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from minicloud.audit.reading.archive import Archive, Segment
+from minicloud.audit.reading.archive import Archive, Section
 from minicloud.audit.reading.cluster_logs import ClusterLog
 from minicloud.audit.reading.lines import ALWAYS, FOREVER
 
 
-class FolderEnd(NamedTuple):
-    """A removal, a replacement or a recovery, after which a data folder is no member."""
+class DirectoryEnd(NamedTuple):
+    """A removal, a replacement or a recovery, after which a data directory is no member."""
 
     revision: int
-    folder_id: str | None  # None in older lines. Empty if the cluster has never learned it.
+    directory_id: str | None  # None in older lines. Empty if the cluster has never learned it.
     is_replaced: bool = False
 
 
@@ -24,14 +24,14 @@ class Membership(NamedTuple):
     cluster: str
     since: str
     until: str
-    end: FolderEnd | None  # None if it has lasted as long as its cluster.
+    end: DirectoryEnd | None  # None if it has lasted as long as its cluster.
 
 
 class _Event(NamedTuple):
     revision: int
     time: str
     is_member: bool  # afterwards
-    end: FolderEnd | None
+    end: DirectoryEnd | None
     is_recovery: bool = False
 
 
@@ -51,7 +51,7 @@ def memberships_of(archive: Archive, cluster: str, log: ClusterLog, cluster_end:
 
 def _events(archive: Archive, cluster: str, log: ClusterLog) -> dict[str, list[_Event]]:
     """Of a line that several nodes have written, the one with ``old_folder`` counts."""
-    own = (line for segment, line in archive.member_lines if segment.cluster == cluster)
+    own = (line for section, line in archive.member_lines if section.cluster == cluster)
     lines = {
         (line.member, line.revision, line.time): line
         for line in sorted(own, key=lambda line: line.old_folder is not None)
@@ -59,24 +59,24 @@ def _events(archive: Archive, cluster: str, log: ClusterLog) -> dict[str, list[_
     events = defaultdict(list)
     for line in lines.values():
         revision, is_removed = line.revision or 0, line.action == "member_remove"
-        end = FolderEnd(revision, line.old_folder, line.new_folder) if is_removed or line.new_folder else None
+        end = DirectoryEnd(revision, line.old_folder, line.new_folder) if is_removed or line.new_folder else None
         events[line.member or ""].append(_Event(revision, line.time or ALWAYS, not is_removed, end))
-    for survivor in _survivors(log.segments):  # A recovery leaves one member, without a line for the others.
+    for survivor in _survivors(log.sections):  # A recovery leaves one member, without a line for the others.
         revision = survivor.first.revision or 0
         for node in events.keys() - {survivor.node}:
             earlier = [
-                each for each in log.segments if each.node == node and len(each.cluster_id) < len(survivor.cluster_id)
+                each for each in log.sections if each.node == node and len(each.cluster_id) < len(survivor.cluster_id)
             ]
             newest = max(earlier, key=lambda each: (each.last.revision or 0, each.began), default=None)
-            end = FolderEnd(revision, None if newest is None else newest.folder_id)
+            end = DirectoryEnd(revision, None if newest is None else newest.directory_id)
             events[node].append(_Event(revision, survivor.began or FOREVER, False, end, is_recovery=True))
     return events
 
 
-def _survivors(segments: list[Segment]) -> list[Segment]:
-    """Return the first segment after each recovery that the files show. Each adds to the id."""
-    firsts: dict[str, Segment] = {}
-    for segment in sorted(segments, key=lambda each: (len(each.cluster_id), each.first.revision or 0, each.began)):
-        if segment.start is not None:
-            firsts.setdefault(segment.cluster_id, segment)
+def _survivors(sections: list[Section]) -> list[Section]:
+    """Return the first section after each recovery that the files show. Each adds to the id."""
+    firsts: dict[str, Section] = {}
+    for section in sorted(sections, key=lambda each: (len(each.cluster_id), each.first.revision or 0, each.began)):
+        if section.start is not None:
+            firsts.setdefault(section.cluster_id, section)
     return list(firsts.values())[1:]

@@ -24,7 +24,7 @@ CACHE_KIB = 32 * 1024  # A larger database spills into a temporary file, which S
 _SCHEMA = """
 PRAGMA journal_mode = OFF;
 CREATE TABLE changes (revision, time, fingerprint, action, text, UNIQUE (revision, fingerprint) ON CONFLICT IGNORE);
-CREATE TABLE token_changes (token, revision, time, segment, text);
+CREATE TABLE token_changes (token, revision, time, section, text);
 CREATE INDEX token_changes_by_token ON token_changes (token, revision, time);
 CREATE TABLE authors (author, address, time, action);
 CREATE TABLE runs (author, address, time, action, claims);
@@ -41,7 +41,7 @@ class Tables:
     """The methods, and their iterators, raise ``sqlite3.Error`` if the temporary disk is full."""
 
     def __init__(self, cluster_of: Callable[[int], str]) -> None:
-        """``cluster_of`` takes a segment's number. It is called only after all lines were added."""
+        """``cluster_of`` takes a section's number. It is called only after all lines were added."""
         import sqlite3  # A Python can be built without it, and 'audit --help' must still work.
 
         self._database = sqlite3.connect("")
@@ -78,15 +78,15 @@ class Tables:
 
     # Changes of tokens
 
-    def add_token_changes(self, changes: Iterable[tuple[Line, bytes]], segment: int) -> None:
+    def add_token_changes(self, changes: Iterable[tuple[Line, bytes]], section: int) -> None:
         self._insert(
             "token_changes",
-            [(line.token, line.revision, line.time, segment, bytearray(text)) for line, text in changes if line.token],
+            [(line.token, line.revision, line.time, section, bytearray(text)) for line, text in changes if line.token],
         )
 
     def token_changes_in(self, cluster: str, *, by_time: bool) -> Iterator[Line]:
         query = f"""
-            SELECT text FROM token_changes WHERE cluster_of(segment) = ?
+            SELECT text FROM token_changes WHERE cluster_of(section) = ?
             GROUP BY token, revision, time ORDER BY {_order(by_time)}
         """
         return (decode_line(text) for (text,) in self._database.execute(query, [cluster]))
@@ -95,7 +95,7 @@ class Tables:
         """Yield the clusters and the changes of one token, or else of all, by name and revision."""
         condition = "" if token is None else "WHERE token = :token"
         query = f"""
-            SELECT cluster_of(segment) AS cluster, text FROM token_changes {condition}
+            SELECT cluster_of(section) AS cluster, text FROM token_changes {condition}
             GROUP BY token, revision, time, cluster ORDER BY token, revision, time, cluster
         """
         return ((cluster, decode_line(text)) for cluster, text in self._database.execute(query, {"token": token}))

@@ -507,7 +507,7 @@ def test_one_node_that_was_put_back_lacks_only_reads(cluster, ask):
     answer = ask(key=KEY)
     assert (list(seen(answer)), len(answer["changes"])) == (["bob", "eve", "joe"], 1)
     assert answer["missing"] == [f"n1 lacks reads between {at(3)} and {at(9)}."]
-    assert has_note(answer, f"n1 was put back before {at(9)}") and not has_note(answer, "used twice")
+    assert has_note(answer, f"n1 was restored before {at(9)}") and not has_note(answer, "used twice")
 
 
 @pytest.mark.parametrize("step", [1, 3, 50], ids=["between lines", "the same revision", "beyond the undone"])
@@ -706,7 +706,7 @@ def test_the_recorded_files_of_0_22_give_their_answers(ask):
         ("job", False),
     ]
     assert column(answer["nodes"], "node") == ["node1", "node2", "node3"]
-    assert has_note(answer, "0.22, which cannot show a missing piece") and answer["missing"] == []
+    assert has_note(answer, "0.22, which cannot show that a rotated file is missing") and answer["missing"] == []
     assert column(ask(OF_0_22, key="shop/café")["changes"], "action") == ["put", "delete", "restore"]
     assert column(ask(OF_0_22, by="bank")["refusals"], "key") == ["shop/password"]
 
