@@ -8,7 +8,7 @@ appends them to the files in ``rotation``. ``format`` has what their readers nee
 The folder::
 
     changes.jsonl, access.jsonl           the newest lines, of at most one day
-    changes-<time>-<random>.jsonl, ...    older lines, in *pieces*
+    changes-<time>-<random>.jsonl, ...    the rotated files, or *pieces*, with older lines
     last-changes, last-access             the checksum of each file's last line
     position                              the last log entry whose lines are synced
     audit.lock                            locked while a process writes here

@@ -23,15 +23,15 @@ def shrink(plan: Plan, violation: str, max_runs: int = MAX_RUNS) -> Plan:
         runs += 1
         return runs <= max_runs and run_plan(candidate).violation == violation
 
-    faults = _fewer(plan.faults, lambda some: still_fails(plan.only(some, plan.requests)))
+    faults = fewer(plan.faults, lambda some: still_fails(plan.only(some, plan.requests)))
     smaller = plan.only(faults, plan.requests)
-    requests = _fewer(plan.requests, lambda some: still_fails(smaller.only(smaller.faults, some)))
+    requests = fewer(plan.requests, lambda some: still_fails(smaller.only(smaller.faults, some)))
     smaller = smaller.only(smaller.faults, requests)
-    faults = _fewer(smaller.faults, lambda some: still_fails(smaller.only(some, smaller.requests)))
+    faults = fewer(smaller.faults, lambda some: still_fails(smaller.only(some, smaller.requests)))
     return smaller.only(faults, smaller.requests)
 
 
-def _fewer(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> tuple[T, ...]:
+def fewer(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> tuple[T, ...]:
     """Remove halves, quarters, and finally single items, as long as the rest still fails."""
     kept = list(items)
     size = max(1, len(kept) // 2)

@@ -17,7 +17,7 @@ from tests.sim.kept import all_kept, load, to_json
 from tests.sim.linearizability import NotLinearizable
 from tests.sim.plan import Request, draw_plan
 from tests.sim.run import run_plan
-from tests.sim.shrink import _fewer
+from tests.sim.shrink import fewer
 
 TOP = Path(__file__).parents[2]
 KINDS = tuple(FAULTS)
@@ -187,9 +187,9 @@ def test_the_summary_has_all_totals():
 
 def test_shrinking_removes_everything_that_the_failure_does_not_need():
     needed = {3, 17}
-    assert set(_fewer(range(20), lambda some: needed <= set(some))) == needed
-    assert _fewer(range(20), lambda some: True) == ()
-    assert _fewer(range(3), lambda some: False) == (0, 1, 2)
+    assert set(fewer(range(20), lambda some: needed <= set(some))) == needed
+    assert fewer(range(20), lambda some: True) == ()
+    assert fewer(range(3), lambda some: False) == (0, 1, 2)
 
 
 def test_the_command_line_rejects_unknown_faults_and_numbers_of_nodes():

@@ -5,12 +5,16 @@ Each ``start`` has the checksum of the line before it, so most of that order nee
 
 from __future__ import annotations
 
+import heapq
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from itertools import accumulate, pairwise
+from operator import itemgetter
 
 from attrs import Factory, define
 
+from minicloud.audit.format import checksum_number
 from minicloud.audit.reading.archive import Section
 from minicloud.audit.reading.lines import ALWAYS
 
@@ -21,6 +25,7 @@ class Chain:
 
     sections: list[Section]
     is_restored: bool = False  # Whether it goes on from a line that had a successor already.
+    began: str = ALWAYS  # The time of its first section, unless other facts correct that.
 
     @property
     def first(self) -> Section:
@@ -34,35 +39,75 @@ class Chain:
     def begins_anew(self) -> bool:
         return self.first.start is not None and self.first.previous is None
 
+    @property
+    def follows_missing_lines(self) -> bool:
+        """Whether no file has the line before the chain, because that is lost or damaged."""
+        return self.first.follows_damage or (self.first.previous is not None and not self.is_restored)
+
 
 def chains_of(sections: list[Section], began: Callable[[Section], str]) -> list[Chain]:
     """Link the sections of one node and one stem. Only the chains are ordered by ``began``."""
-    parts = sorted(_longest_copies(sections), key=lambda part: part[0].began)
-    first_after: dict[str | None, list[Section]] = {}
-    for part in parts:
-        first_after.setdefault(part[0].previous, part)
-    ends = {part[-1].end for part in parts}
+    longest = sorted(_longest_copies(sections), key=lambda section: section.began)
+    successors = _successors(longest)
+    continuing = set(successors.values())
     chains = []
-    chain_with: dict[str, Chain] = {}  # by ``head``
-    for part in parts:
-        if part[0].previous in ends and first_after[part[0].previous] is part:
-            continue
-        chains.append(chain := Chain([]))
-        following: list[Section] | None = part
-        while following and following[0].head not in chain_with:
-            chain.sections += following
-            chain_with[following[0].head] = chain
-            following = first_after.get(chain.last.end)
-    head_of: dict[str | None, str] = {section.end: section.head for section in sections}
-    order = {}
+    chain_with: dict[Section, Chain] = {}
+    for first in sorted(longest, key=continuing.__contains__):  # Repeated changes can form a circle.
+        chain, section = Chain([]), first
+        while section not in chain_with:
+            chain.sections.append(section)
+            chain_with[section] = chain
+            section = successors.get(section, section)
+        if chain.sections:
+            chains.append(chain)
+    parents = _parents([chain.first for chain in chains], longest)
     for chain in chains:
-        parent = chain_with.get(head_of.get(chain.first.previous, ""))
-        chain.is_restored = parent is not None
-        order[chain] = max(began(chain.first), began((parent or chain).first)), chain.is_restored
-    return sorted(chains, key=order.__getitem__)
+        chain.is_restored = chain.first in parents
+        chain.began = max(began(chain.first), began(chain_with[parents.get(chain.first, chain.first)].first))
+    return sorted(chains, key=lambda chain: (chain.began, chain.is_restored))
 
 
-def _longest_copies(sections: list[Section]) -> Iterator[list[Section]]:
+def _successors(sections: list[Section]) -> dict[Section, Section]:
+    """Return the first section that continues each section. ``sections`` is ordered by time.
+
+    A node that has applied the same changes again has several sections with the same last line.
+    """
+    ending_with = defaultdict(list)
+    for section in sections:
+        ending_with[section.end].append(section)
+    successors: dict[Section, Section] = {}
+    for section in sections:
+        free = [
+            each
+            for each in ending_with.get(section.previous or "", [])
+            if each not in successors and each is not section
+        ]
+        of_same_directory = [each for each in free if each.directory_id == section.directory_id]
+        if free:
+            successors[(of_same_directory or free)[0]] = section
+    return successors
+
+
+def _parents(firsts: list[Section], sections: list[Section]) -> dict[Section, Section]:
+    """Return the section that has the line before each of ``firsts``, if there is one.
+
+    The image of a running node ends in the middle of a section. Among millions of lines, a checksum
+    can match by chance, so such a section must be the older one.
+    """
+    following = defaultdict(list)
+    for first in firsts:
+        following[first.previous].append(first)
+    wanted = {number for number in map(checksum_number, following) if number is not None}
+    parents = {}
+    for section in sections if wanted else ():
+        found = list(following.get(section.end, []))
+        for number in wanted.intersection(section.checksums):
+            found += [first for first in following[f"{number:08x}"] if first.began >= section.began]
+        parents |= {first: section for first in found if first is not section}
+    return parents
+
+
+def _longest_copies(sections: list[Section]) -> Iterator[Section]:
     """Yield the lines after each ``start``: one section, or else those around the damaged lines."""
     copies = defaultdict(list)
     undamaged_ends = {section.end for section in sections if not section.follows_damage}
@@ -70,12 +115,30 @@ def _longest_copies(sections: list[Section]) -> Iterator[list[Section]]:
         if not (section.follows_damage and section.end in undamaged_ends):
             copies[section.head].append(section)
     for found in copies.values():
-        # 0.22 writes no ``start`` after its directory was restored, so its newest copy may be shorter.
+        # 0.22 writes no ``start`` after a restore, so its newest copy may be shorter.
         first = max(
             found, key=lambda each: (not each.follows_damage, each.ended if each.is_of_0_22 else "", each.count)
         )
-        last = max(found, key=lambda section: section.ended)
-        yield [first, last] if last.follows_damage and last.ended > first.ended else [first]
+        yield first
+        yield from (each for each in found if each.follows_damage and each is not first and each.ended > first.ended)
+
+
+def in_order(chains: list[Chain]) -> list[Section]:
+    """Return the sections of all chains in the order in which they were written.
+
+    If a directory was restored from an image, another chain can lie in the middle of a chain. But
+    if two chains overlap in time, a clock was wrong, and says nothing about that.
+    """
+    by_time = [section for _, section in heapq.merge(*map(_with_times, chains), key=itemgetter(0))]
+    if all(new.previous == old.end or old.ended <= new.began for old, new in pairwise(by_time)):
+        return by_time
+    return [section for chain in chains for section in chain.sections]
+
+
+def _with_times(chain: Chain) -> Iterator[tuple[str, Section]]:
+    """A section is not later than those that follow it, whatever its clock has said."""
+    times = list(accumulate((section.began for section in reversed(chain.sections[1:])), min))
+    return zip([chain.began, *reversed(times)], chain.sections, strict=True)
 
 
 @define(eq=False)
@@ -102,13 +165,20 @@ class Incarnation:
         return max(section.ended for section in self.changes[-1:] + self.accesses[-1:] + unordered)
 
 
+def _may_follow(beginning: Section, section: Section) -> bool:
+    """Return whether a section can be of the same incarnation, although it seems to be older."""
+    is_same_directory = section.directory_id is not None and section.directory_id == beginning.directory_id
+    return section.follows_damage or (is_same_directory and not section.is_unchained)
+
+
 def incarnations_of(changes: list[Chain], accesses: list[Chain]) -> list[Incarnation]:
     incarnations = [Incarnation()]
     borders = []
     new_reads = [chain.first.began for chain in accesses[1:] if chain.begins_anew]
     for chain in changes:
         first, before = chain.first, incarnations[-1].changes
-        if before and first.is_unchained and first.ranges and first.ranges[0].low == 1:
+        is_beginning = first.is_unchained and first.ranges and first.ranges[0].low == 1
+        if is_beginning and not all(_may_follow(first, section) for section in before):
             # A node writes accesses before it gets its first change.
             borders.append(
                 max((time for time in new_reads if before[-1].began < time < first.began), default=first.began)

@@ -1,6 +1,6 @@
 """Joins the changes of a cluster's nodes, and finds those that are missing or undone.
 
-If all data directories were restored to an earlier state, the cluster forgets its later changes, and
+If all data directories were restored from images, the cluster forgets its later changes, and
 uses their revisions again. No line says so. But the files then disagree: one has a line for a
 revision, and another has a different line for it, or none.
 """
@@ -177,9 +177,8 @@ class ClusterLog:
         for section in self.sections:
             by_node[section.node].append(section)
         for sections in by_node.values():
-            ends = {section.end for section in sections}
             # The last line of each of these revisions is in a file that we lack.
-            unfinished = {section.revision_before for section in sections if section.previous not in ends}
+            unfinished = {section.revision_before for section in sections if section.follows_missing_file}
             reached = 0
             for section in sorted((each for each in sections if each.ranges), key=lambda each: each.ranges[0].low):
                 yield from _covers_of(section, reached, unfinished)
@@ -193,6 +192,13 @@ def _covers_of(section: Section, reached: int, unfinished: set[int | None]) -> I
         low, high = part.low, part.high
         if part is section.ranges[0] and section.is_unchained and reached:
             low = min(low, reached + 1)  # 0.22 cannot show that a rotated file is missing.
+        if (
+            part is section.ranges[0]
+            and section.follows_missing_file
+            and section.start
+            and section.start.revision == low
+        ):
+            low += 1  # The first lines of the cluster's first revision may be in that file.
         if part is section.ranges[-1] and (section.precedes_damage or high in unfinished):
             high -= 1
         yield _Cover(low, part.began, high, part.high, part.times[-1] if part.times else ended_ms)

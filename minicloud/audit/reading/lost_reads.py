@@ -1,14 +1,16 @@
 """Finds the periods whose reads a node's files lack.
 
-Only the node that has served a read has its line. So reads are lost with a piece, and with a directory
-that has ended after its last copy. The line ``stop`` shows that nothing has followed that copy.
+Only the node that has served a read has its line, and a node runs one process at a time. So put
+its sections into the order in which they were written: reads are lost wherever a section does not
+continue the one before. Only a line ``stop`` shows that nothing has happened in between.
+
+The last section has no successor to tell. It lacks reads if the cluster has ended its directory.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
-from itertools import accumulate, pairwise, zip_longest
+from itertools import pairwise, zip_longest
 
 from minicloud.audit.format import STOP
 from minicloud.audit.reading.archive import Section
@@ -23,39 +25,83 @@ class LostReads:
     def __init__(self, node: NodeRecord, lost_newest_lines: list[str]) -> None:
         """``lost_newest_lines`` has the checksums in ``last-access`` that no file ends with."""
         self._node = node
-        self._ordered = [section for chain in node.access_chains for section in chain.sections]
-        self._continued = {section.previous for section in node.accesses}
-        self._judged: set[Section] = set()
+        self._ordered = node.ordered_accesses
+        self._after_missing_lines = {chain.first for chain in node.access_chains if chain.follows_missing_lines}
+        self._ended: dict[Section, Membership] = {}  # by the last section of the member's directory
         self.stops: list[Period] = []
-        self.periods = list(_between_sections(node.accesses))
+        self.periods = list(_gaps_in(node.accesses))
         for member in node.memberships:
             if member.end is not None:
-                self._add_end_of(member, member.end)
-        for old, new in pairwise(node.access_chains):
-            if (new.begins_anew or new.is_restored) and old.last not in self._judged:
-                self._add_after(old.last, ALWAYS, new.first.began or FOREVER)
+                self._find_last_section_of(member, member.end)
+        if self._ordered:
+            self._add_before(self._ordered[0])
+            for old, new in pairwise(self._ordered):
+                self._add_between(old, new)
+            self._add_after(self._ordered[-1], lost_newest_lines)
         self._add_directories_without_lines()
-        if self._ordered and not self._continued.issuperset(lost_newest_lines):  # Otherwise, a later start tells.
-            self.periods.append(Period(_time_of(self._ordered[-1]), FOREVER))
         self.periods = _merged(self.periods)
 
-    def _add_end_of(self, member: Membership, end: DirectoryEnd) -> None:
-        own = [section for section in self._ordered if end.directory_id and section.directory_id == end.directory_id]
+    # The breaks between sections
+
+    def _add_before(self, first: Section) -> None:
+        if first in self._after_missing_lines:
+            self.periods.append(Period(ALWAYS, first.began or FOREVER))
+
+    def _add_between(self, old: Section, new: Section) -> None:
+        if new.previous == old.end:
+            return
+        until = new.began or FOREVER
+        if old.precedes_damage or new in self._after_missing_lines:
+            self._add_loss(old, until)
+        elif (member := self._ended.get(old)) is not None:
+            # A node that was removed has nothing to record until it is added again, or restored.
+            is_back = new.previous or any(member.until <= each.since <= until for each in self._node.memberships)
+            self._add_unless_stopped(old, max(until, member.until) if is_back else member.until)
+        elif not new.is_of_0_22:
+            self._add_unless_stopped(old, until)
+
+    def _add_after(self, last: Section, lost_newest_lines: list[str]) -> None:
+        continued = {section.previous for section in self._ordered}
+        if last.precedes_damage or not continued.issuperset(lost_newest_lines):
+            self._add_loss(last, FOREVER)
+        elif (member := self._ended.get(last)) is not None:
+            self._add_unless_stopped(last, member.until or FOREVER)
+
+    def _add_unless_stopped(self, last: Section, until: str) -> None:
+        if last.last.action == STOP:
+            self.stops.append(Period(_time_of(last), until))
+        else:
+            self._add_loss(last, until)
+
+    def _add_loss(self, last: Section, until: str) -> None:
+        since = _time_of(last)
+        earlier = self._ordered[: self._ordered.index(last) + 1]
+        if last.precedes_damage and not last.count:  # The line after a ``start`` can be older than it.
+            since = min(since, _time_of(earlier[-2]) if earlier[1:] else ALWAYS)
+        if since > until:  # A clock was wrong, so go back to a time that can be right.
+            since = max(
+                (each.began for each in earlier if each.began < until and each.directory_id == last.directory_id),
+                default=ALWAYS,
+            )
+        self.periods.append(Period(since, until))
+
+    # The directories that the cluster has ended
+
+    def _find_last_section_of(self, member: Membership, end: DirectoryEnd) -> None:
+        """A directory without any section lacks the reads of its whole membership."""
+        own = [each for each in self._ordered if end.directory_id and each.directory_id == end.directory_id]
         if own and self._went_back_after(own[-1], member):
             own = []  # Its newest lines have no id.
-        found = own or self._older_sections(member, end)
-        last = found[-1] if found else None
-        if last is not None and last.end in self._continued:
-            return  # The audit directory has outlived the data directory.
-        if last is None or (not own and last.ended < member.since):
+        found = own or self._sections_without_id(member, end)
+        if not found or (not own and found[-1].ended < member.since):
             if end.directory_id != "":
                 self.periods.append(Period(*sorted((member.since, member.until))))
         elif (
-            _time_of(last) < member.until
-            or last.last.action == STOP
+            _time_of(found[-1]) < member.until
+            or found[-1].last.action == STOP
             or (own and not self._has_run_on(own, member, end))
         ):
-            self._add_after(last, member.since, member.until or FOREVER)
+            self._ended[found[-1]] = member
 
     def _went_back_after(self, last: Section, member: Membership) -> bool:
         """Return whether 0.23 has continued a section while its directory was still a member."""
@@ -63,7 +109,7 @@ class LostReads:
             each.previous == last.end and not each.directory_id and each.began < member.until for each in self._ordered
         )
 
-    def _older_sections(self, member: Membership, end: DirectoryEnd) -> list[Section]:
+    def _sections_without_id(self, member: Membership, end: DirectoryEnd) -> list[Section]:
         """Without ids, only times tell. A successor writes accesses before the cluster takes it."""
         successors = [each.first for each in self._node.incarnations[1:] if each.changes[0].began >= member.until]
         until = min([member.until, *successors])
@@ -76,22 +122,7 @@ class LostReads:
         """
         if any(section.ran_on_after is not None and section.ran_on_after >= member.since for section in own):
             return not end.is_replaced
-        return any(
-            (section.directory_id, section.cluster) == (end.directory_id, member.cluster)
-            and (section.last.revision or 0) >= end.revision
-            for section in self._node.changes
-        )
-
-    def _add_after(self, last: Section, joined: str, until: str) -> None:
-        self._judged.add(last)
-        since = _time_of(last)
-        if last.last.action == STOP:
-            self.stops.append(Period(since, until))
-            return
-        if since > until:  # A clock was wrong.
-            times = (each.began for each in self._ordered[: self._ordered.index(last) + 1] if each.began < until)
-            since = max(times, default=joined if joined < until else ALWAYS)
-        self.periods.append(Period(since, until))
+        return self._node.has_applied(end.directory_id, member, end)
 
     def _add_directories_without_lines(self) -> None:
         """Before 0.24, a node that nobody has asked has no line, so only its end counts."""
@@ -107,6 +138,12 @@ def _time_of(section: Section) -> str:
     return section.last.time or ALWAYS
 
 
+def _gaps_in(sections: list[Section]) -> Iterator[Period]:
+    for section in sections:
+        for gap in section.gaps:
+            yield Period(*sorted((str(gap.gap_from or ALWAYS), str(gap.gap_to or FOREVER))))
+
+
 def _merged(periods: Iterable[Period]) -> list[Period]:
     merged: list[Period] = []
     for period in sorted(set(periods)):
@@ -115,25 +152,3 @@ def _merged(periods: Iterable[Period]) -> list[Period]:
         else:
             merged.append(period)
     return merged
-
-
-def _between_sections(sections: list[Section]) -> Iterator[Period]:
-    """Yield the gaps, the missing pieces and the damaged lines. ``sections`` is ordered by time."""
-    ends = {section.end for section in sections}
-    beginnings = [section.began for section in sections]
-    reached = [ALWAYS, *accumulate((section.ended for section in sections), max)]
-    for section in sections:
-        for gap in section.gaps:
-            yield Period(*sorted((str(gap.gap_from or ALWAYS), str(gap.gap_to or FOREVER))))
-        earlier = bisect_left(beginnings, section.began)
-        if section.previous and section.previous not in ends:
-            # If the clock has gone back, the order of the times says nothing.
-            yield Period(reached[earlier] if reached[earlier] <= section.began else ALWAYS, section.began or FOREVER)
-        if section.follows_damage and reached[earlier] < section.began:
-            copies = sections[earlier : bisect_right(beginnings, section.began)]
-            if not any(each.count and not each.follows_damage for each in copies):
-                yield Period(reached[earlier], section.began)
-        # Another copy may have the damaged lines.
-        if section.precedes_damage and reached[bisect_right(beginnings, section.began)] <= section.ended:
-            following = (sections[each] for each in range(bisect_left(beginnings, section.ended), len(sections)))
-            yield Period(section.ended, next((each.began for each in following if each.end != section.end), FOREVER))

@@ -25,6 +25,7 @@ class Membership(NamedTuple):
     since: str
     until: str
     end: DirectoryEnd | None  # None if it has lasted as long as its cluster.
+    is_ambiguous: bool  # Whether its cluster has used revisions twice, so that they give no order.
 
 
 class _Event(NamedTuple):
@@ -36,17 +37,18 @@ class _Event(NamedTuple):
 
 
 def memberships_of(archive: Archive, cluster: str, log: ClusterLog, cluster_end: str) -> Iterator[Membership]:
+    is_ambiguous = bool(log.rollbacks)
     for node, events in _events(archive, cluster, log).items():
         events.sort(key=lambda event: (log.position(event.revision, event.time), not event.is_recovery))
         since, until = None, ALWAYS
         for event in events:
             if event.end is not None and (since is not None or not event.is_recovery):
-                yield Membership(node, cluster, until if since is None else since, event.time, event.end)
+                yield Membership(node, cluster, until if since is None else since, event.time, event.end, is_ambiguous)
                 since, until = None, event.time
             if event.is_member and since is None:
                 since = event.time
         if since is not None:
-            yield Membership(node, cluster, since, cluster_end, None)
+            yield Membership(node, cluster, since, cluster_end, None, is_ambiguous)
 
 
 def _events(archive: Archive, cluster: str, log: ClusterLog) -> dict[str, list[_Event]]:

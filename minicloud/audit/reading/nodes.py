@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import pairwise
 
 from minicloud.audit.format import ACCESS, CHANGES
 from minicloud.audit.reading.archive import Archive, Section
-from minicloud.audit.reading.chains import chains_of, incarnations_of
+from minicloud.audit.reading.chains import chains_of, in_order, incarnations_of
 from minicloud.audit.reading.lines import FOREVER, Period, later
-from minicloud.audit.reading.memberships import Membership
+from minicloud.audit.reading.memberships import DirectoryEnd, Membership
 
 
 class NodeRecord:
@@ -24,27 +23,39 @@ class NodeRecord:
         self.memberships = [
             each for each in memberships if each.node == name and (each.cluster in clusters or not clusters)
         ]
-        self._cluster_of = {section.directory_id: section.cluster for section in self.changes}
         self.access_chains = chains_of(self.accesses, self._began)
+        self.ordered_accesses = in_order(self.access_chains)
         self.incarnations = incarnations_of(chains_of(self.changes, self._began), self.access_chains)
 
     def _began(self, section: Section) -> str:
-        """A directory is newer than those that its cluster has ended, whatever its clock says."""
-        if section.directory_id is None:
+        """Correct the time of a directory's very first line, in case its clock was wrong.
+
+        A directory began before the cluster ended it, and after the ends that it has applied.
+        """
+        own = section.directory_id
+        if own is None or section.previous is not None or any(each.is_ambiguous for each in self.memberships):
             return section.began
-        cluster = self._cluster_of.get(section.directory_id)
-        ends = {each.end.directory_id: each.until for each in self.memberships if each.end and each.cluster == cluster}
-        if section.directory_id in ends:
-            return min(section.began, later(ends[section.directory_id], -1))
-        return max([section.began, *(until for directory_id, until in ends.items() if directory_id)])
+        ends = [(member, member.end) for member in self.memberships if member.end and member.end.directory_id]
+        if own_ends := [member.until for member, end in ends if end.directory_id == own]:
+            is_first = all(each.began >= section.began for each in self.accesses if each.directory_id == own)
+            return min(section.began, later(own_ends[0], -1)) if is_first else section.began
+        return max([section.began, *(member.until for member, end in ends if self.has_applied(own, member, end))])
+
+    def has_applied(self, directory_id: str | None, member: Membership, end: DirectoryEnd) -> bool:
+        return any(
+            (section.directory_id, section.cluster) == (directory_id, member.cluster)
+            and (section.last.revision or 0) >= end.revision
+            for section in self.changes
+        )
 
     def lacked_auth_reads(self, period: Period) -> bool:
         """A process counts until the next ``start``, or until the node has left its cluster."""
         left = max((member.until for member in self.memberships), default=FOREVER)
-        ends = [*(after.began for _, after in pairwise(self.sections)), left]
+        started = [section for section in self.sections if not section.follows_damage]
+        ends = [*(after.began for after in started[1:]), left]
         return any(
             not section.auth_reads and period.touches(section.began, max(section.ended, end))
-            for section, end in zip(self.sections, ends, strict=True)
+            for section, end in zip(started, ends, strict=False)
         )
 
 

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from minicloud.audit.format import checksum
-from tests.support.audit_archives import DAY, KEY, ClusterFiles, at, column, has_note
+from tests.support.audit_archives import DAY, KEY, ClusterFiles, NodeFiles, at, column, has_note
 
 
 @pytest.fixture
@@ -229,3 +229,61 @@ def test_the_newest_piece_is_missed_by_its_checksum(cluster, node, ask, archive,
     assert ask()["missing"] == [f"n3 lacks reads after {at(0)}."]
     node.file("access").unlink()
     assert ask()["missing"] == [f"n3 lacks reads after {at(0)}."]
+
+
+def test_a_restore_is_noticed_without_the_file_in_which_the_history_forks(node, ask):
+    node.access(6, "bob", key=KEY)
+    image = node.image()
+    node.access(10, "bob", key=KEY)
+    fork = node.rotate("access")
+    node.access(20, "bob", key=KEY)
+    fork.unlink()
+    node.put_back(image)
+    node.run(200)
+    assert ask()["missing"] == lacks(6, 20) + lacks(20, 200)
+
+
+def test_a_planned_restore_of_a_running_nodes_image_is_no_alarm(node, ask):
+    node.access(1, "bob", key=KEY)
+    image = node.image()
+    node.stop(5)
+    node.put_back(image)
+    node.run(20)
+    assert ask()["missing"] == []
+
+
+def test_a_removal_that_a_restore_has_undone_does_not_end_the_loss(cluster, node, ask):
+    image = node.image()
+    node.access(5, "bob", key=KEY)
+    remove(cluster, 10)
+    node.fields["folder"] = "another"
+    node.put_back(image)
+    node.run(20)
+    assert ask()["missing"] == lacks(5, 20)
+
+
+def test_a_successor_lacks_the_reads_from_before_its_first_line(cluster, node, ask):
+    cluster.change(10, "(cluster)", "member_change", member="n3", new_folder=True, old_folder="c1-n3")
+    node.replace()
+    node.run(50, folder="successor")
+    assert ask()["missing"] == lacks(0, 50)
+
+
+def test_a_short_loss_within_a_long_one_does_not_shorten_it(node, ask):
+    for first, last in ((1, 100), (10, 20), (90, 120)):
+        node.write("access", {"time": at(200), "by": "(node)", "action": "gap", "from": at(first), "to": at(last)})
+    assert ask()["missing"] == lacks(1, 120)
+
+
+def test_a_damaged_read_may_be_older_than_its_start(node, ask):
+    node.access(5, "bob", key=KEY)
+    node.run(10)
+    with node.file("access").open("ab") as file:
+        file.write(b"damaged\n")
+    assert ask()["missing"] == [f"n3 lacks reads after {at(5)}."]
+
+
+def test_a_directory_with_nothing_but_a_checksum_lacks_all_reads(archive, ask):
+    node = NodeFiles(archive / "n1", "n1")
+    (node.folder / "last-access").write_text('{"checksum":"0123abcd"}\n')
+    assert "n1 lacks all reads" in ask()["missing"][0]
