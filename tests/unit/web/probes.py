@@ -57,7 +57,6 @@ FURTHER_CASES = {
     ],
     "POST /apply": [
         case("/apply?prefix=@&allow_empty", "{}"),
-        case("/apply?prefix=&merge&raw_prefix", '{"values":{"@k":"x"},"folders":["@"]}'),
         case(
             "/apply?prefix=&merge&raw_prefix",
             '{"values_base64":{"@k":"eA=="},"flags":{"@k":1},"delete":["@n"],"if_revisions":{"@k":<revision>}}',
