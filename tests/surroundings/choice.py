@@ -50,6 +50,7 @@ EXEMPT = (
     Exempt("--expect 3", "It needs those terminals, too."),
     Exempt("put survived yes", "It follows the stop of a node, and so makes its own surroundings."),
     Exempt("--identity backup.key", "It needs a cluster from init. test_production.py runs it."),
+    Exempt("--client prod/client token", "It needs a cluster from init. test_departure.py runs it."),
     Exempt("forget --prefix secrets/", "It needs the keys of passwords.md. test_passwords.py runs it."),
     Exempt("cloudctl init prod", "It sets up the machines of a cluster."),
     Exempt("cloudctl audit archive", "It reads an archive of files, and asks no cluster. test_audit.py runs it."),

@@ -59,6 +59,7 @@ ELSEWHERE = {
     "passwords": "tests/shipped/guides/test_passwords.py",
     "environments": "tests/shipped/guides/test_environments.py",
     "audit": "tests/shipped/guides/test_audit.py",
+    "departure": "tests/shipped/guides/test_departure.py",
     "jwt-issuers": "tests/shipped/guides/test_jwts.py",
     "jwt-github": "tests/shipped/guides/test_jwts.py",
     "jwt-gitlab": "tests/shipped/guides/test_jwts.py",
