@@ -179,7 +179,7 @@ NEWCOMERS_QUERIES = {
     "lost the admin token": "questions.md#i-forgot-or-lost-the-admin-token-what-now",
     "forgot admin token": "questions.md#i-forgot-or-lost-the-admin-token-what-now",
     "encryption": "encryption.md#encryption",
-    "compare with etcd": "questions.md#how-does-it-compare-with-etcd-consul-and-vault",
+    "compare with etcd": "questions.md#how-does-it-compare-with-etcd-consul-vault-and-doppler",
     "javascript": "questions.md#how-do-i-use-it-from-javascript-go-or-java",
     "go client": "questions.md#how-do-i-use-it-from-javascript-go-or-java",
     "temporary setting": "questions.md#how-do-i-override-a-setting-for-an-hour",
