@@ -47,7 +47,6 @@ ON_LINUX_SERVERS = {
 
 EXCEPTIONS = {
     "' > body.json": "a node reads a JSON body in UTF-16, too",
-    "-w json > etcd.json": "base64 is ASCII, and cloudctl reads UTF-16",
     "kubernetes-secret.j2 | kubectl": "the names of variables and base64 are ASCII",
     'token list > "tokens$n.txt"': "only PowerShell itself reads the file",
     "--client pipeline-client": "it runs in CI, and the text links to the form for PowerShell",
