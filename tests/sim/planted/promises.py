@@ -51,7 +51,7 @@ PROMISES: dict[str, list[Simulated | NotSimulated]] = {
         Simulated("on a follower", check="NotLinearizable", bug="follower_asks_nobody"),
         Simulated("through HTTP and the clients", check="calls are linearizable", bug="routes_read_at_once"),
     ],
-    "There is one order": [
+    "All nodes apply writes in the same order": [
         Simulated("the same writes on all nodes", check="state machine safety", bug="skips_an_entry"),
         Simulated("revisions only grow", check="state machine safety", bug="snapshot_forgets_revision_offset"),
     ],
