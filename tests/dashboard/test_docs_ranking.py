@@ -171,6 +171,10 @@ def real_sections() -> list[dict]:
 NEWCOMERS_QUERIES = {
     "high availability": "concepts.md#high-availability",
     "pagination": "http.md#pagination",
+    "revert": "history.md#undo-revert-or-roll-back-a-change",
+    "rollback a change": "history.md#undo-revert-or-roll-back-a-change",
+    "restore a deleted key": "history.md#restore-a-deleted-key",
+    "who changed this": "history.md#who-changed-this-key",
     "audit trail": "audit.md#audit",
     "who has read a password": "audit.md#who-has-read-a-password-and-who-has-changed-it",
     "an employee left": "security.md#when-a-person-leaves",
