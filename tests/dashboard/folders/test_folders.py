@@ -240,7 +240,6 @@ async def test_held_locks_stay_and_the_dialog_warns_of_those_of_sessions(node: N
     warning = await keys.page.text("question-warning")
     assert "This frees 1 held lock: shop/consul." in warning and "1 key expires" in warning
     await confirm(keys, f"Deleted {total + 1} keys under “shop/”. 1 held lock stayed.")
-    await keys.page.until(IS_SETTLED)
     await keys.page.click("delete-folder")
     await keys.page.until_text("folder-message", "Nothing to delete: the folder has only 1 held lock")
     assert send(node, "DELETE", "/kv/shop/lock")["deleted"]
