@@ -216,3 +216,9 @@ async def test_the_list_says_what_the_history_lacks(node: Node, browser: Browser
     assert (await page.evaluate(ROWS))[0] == ["big/key", "The history has lost the earlier value of big/key."]
     text = await page.text("services-list")
     assert all(words in text for words in ("and at least 997 more", "Older changes under many/ did not fit"))
+    assert "is incomplete" not in text
+
+    without_deletes = json.dumps({"versions": [], "next_cursor": None, "complete_since": passed + 1})
+    await page.evaluate(f"{REPLACE_RESPONSES}; replaced.history = () => Response.json({without_deletes})")
+    publish(node, "big", "a", failed(passed, passed + 9, "big/"))
+    await page.until_text("services-list", "No change was found in the history.The history under big/ is incomplete")
