@@ -6,15 +6,11 @@ import pytest
 
 from minicloud.client import TwistedClient
 from minicloud.kv.commands import Edit, Rewrite
+from tests.unit.cli.commands.stored_keys import stored
 from tests.unit.cli.in_process import pipe_in
 from tests.unit.cli.real_routes import simulated_cluster, token_file
 
 pytestmark = pytest.mark.medium
-
-
-def stored(cloudctl, prefix=""):
-    lines = map(json.loads, cloudctl("export", *[prefix] if prefix else []).out.splitlines())
-    return {line["key"].removeprefix(prefix): line.get("value", line.get("value_base64")) for line in lines}
 
 
 def test_staging_is_promoted_in_one_revision_that_undo_takes_back(cloudctl, world, monkeypatch):

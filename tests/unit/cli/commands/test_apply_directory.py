@@ -10,7 +10,7 @@ import pytest
 from msgspec import Struct
 
 from minicloud.web.routes import apply as apply_route
-from tests.unit.cli.commands.test_apply import stored
+from tests.unit.cli.commands.stored_keys import stored
 from tests.unit.cli.real_routes import simulated_cluster, token_file
 
 pytestmark = pytest.mark.medium

@@ -8,7 +8,7 @@ from minicloud.web.routes import apply
 from tests.support.audit_files import lines_in
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import TOKEN, new_token
-from tests.unit.web.routes.test_merge import actions, post, post_behind
+from tests.unit.web.merging import actions, post, post_behind
 from tests.unit.web.undoing import counts, state, undo
 
 pytestmark = pytest.mark.own_cluster
