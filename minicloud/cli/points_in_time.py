@@ -105,7 +105,7 @@ def _time(found: re.Match[str], now: datetime) -> TypedPointInTime:
         moment = _in_local_zone(moment)
     understood = local_time_text(moment)
     if moment > now:
-        advice = "" if found["date"] else ". For an earlier day, give the date, too"
+        advice = "" if found["date"] else ". For an earlier day, include the date"
         raise ValueError(f"{understood} is in the future{advice}")
     return TypedPointInTime(time_text(moment), understood)
 
@@ -120,4 +120,4 @@ def _in_local_zone(naive: datetime) -> datetime:
     if first.replace(tzinfo=None) != naive:
         raise ValueError(f"{shown} does not exist in local time, because the clocks were put forward")
     choices = f"{first.isoformat()} or {second.isoformat()}"
-    raise ValueError(f"{shown} occurs twice in local time, because the clocks were put back. Give {choices}")
+    raise ValueError(f"{shown} occurs twice in local time, because the clocks were set back. Use {choices}")

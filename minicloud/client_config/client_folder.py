@@ -79,7 +79,7 @@ def read_values(path: Path) -> list[str]:
         raise BadInput("expected one value on each line, found none")
     except OSError as error:
         raise ValueError(
-            f"{path}: {error.strerror or error}; expected the folder 'client' of 'cloudctl init'"
+            f"{path}: {error.strerror or error}; expected the directory 'client' of 'cloudctl init'"
         ) from None
     except BadInput as error:
         raise ValueError(f"{path}: {error}") from None

@@ -43,7 +43,7 @@ _ADVICE = (
 
 DUPLICATE_ADVICE = (
     " It stays out of the cluster, also if the other process ends. Stop it. "
-    "If this machine is to replace the other one, stop both, move this data folder away, "
+    "If this machine is to replace the other one, stop both, move this data directory away, "
     "and start this node with join_url."
 )
 
@@ -167,7 +167,7 @@ class NodeCloneDetector:
                 return "the disk has failed"
         if lacks_acknowledged:
             self.exclude(
-                f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry "
+                f"This data directory is an old copy: {remote.node_id} saw it acknowledge entry "
                 f"{acknowledged.match_index} in term {acknowledged.term}, "
                 f"but it ends with entry {last_index} in term {term}."
             )
@@ -175,7 +175,7 @@ class NodeCloneDetector:
 
     def refused_as_copy(self, node_id: str) -> None:
         self.exclude(
-            f"This data folder is a copy: {node_id} has a link with another process that uses the same one.",
+            f"This data directory is a copy: {node_id} has a link with another process that uses the same one.",
             is_duplicate=True,
         )
 
@@ -193,7 +193,7 @@ class NodeCloneDetector:
         problem = (
             f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. "
             "To add it again, "
-            f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
+            f'start it with an empty data directory and another node_id. Node {node_id} says: "{detail}".'
         )
         was_displaced = self._control.conditions.problem(NodeCondition.DISPLACED)
         if self._control.claim_removal(configuration_index) or not was_displaced:
@@ -217,7 +217,7 @@ class NodeCloneDetector:
             self._storage.write_record(EXCLUDED_RECORD, record)
         except DiskUnavailable as error:
             _log.error(
-                "after a restart, this node will not remember that its data folder is a copy: {error}", error=error
+                "after a restart, this node will not remember that its data directory is a copy: {error}", error=error
             )
         except StorageError as error:
             self._control.disk_failed(error)

@@ -332,7 +332,7 @@ def foreign_clusters_in(own: OwnState, reports: Sequence[MemberReport]) -> dict[
 def suspension_message(own: OwnState, findings: Mapping[str, str]) -> str:
     """``findings`` maps the id of each foreign cluster to the reason of its SUSPEND decision."""
     foreign_id, finding = min(findings.items())
-    dismiss = f"move their data folders away, and run: cloudctl dismiss {foreign_id}"
+    dismiss = f"move their data directories away, and run: cloudctl dismiss {foreign_id}"
     if is_recovered_from(foreign_id, own.cluster_id):
         return (
             f"This node's cluster {own.cluster_id} was replaced: {finding}. "
@@ -390,7 +390,9 @@ def _finding(own: OwnState, other: MemberReport) -> str:
 
 
 def _two_clusters(own: OwnState, finding: str) -> str:
-    return f"There are two clusters: the data folder of this node belongs to cluster {own.cluster_id}, but {finding}."
+    return (
+        f"There are two clusters: the data directory of this node belongs to cluster {own.cluster_id}, but {finding}."
+    )
 
 
 def _name(other: MemberReport) -> str:
@@ -403,11 +405,11 @@ def _name(other: MemberReport) -> str:
 
 def _wrong_folder_message(own: OwnState, other: MemberReport) -> str:
     return (
-        f"data_dir: expected a data folder of cluster {other.cluster_id} (the cluster of {other.server} in "
+        f"data_dir: expected a data directory of cluster {other.cluster_id} (the cluster of {other.server} in "
         f"join_url), but {own.data_dir} belongs to cluster {own.cluster_id}. "
         "If that address no longer belongs to your cluster, take it out of join_url. "
         f"If you want to keep the keys in {own.data_dir}, for example after 'cloudctl recover', "
-        f"stop the nodes of cluster {other.cluster_id}, move their data folders away, and start this node first. "
+        f"stop the nodes of cluster {other.cluster_id}, move their data directories away, and start this node first. "
         f"If you want to keep cluster {other.cluster_id}, move {own.data_dir} away, and start this node again: "
         "it joins that cluster."
     )

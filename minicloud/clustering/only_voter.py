@@ -44,7 +44,7 @@ PROOF_TIMEOUTS = 3
 MAX_REMOVALS = 100  # How many of the latest removals we remember. That is more than the members of any drill.
 
 # Both sides log this text, so it must be true for both.
-_REFUSAL = "the only voter of one side has a data folder that lacks the other side's changes of members"
+_REFUSAL = "the only voter of one side has a data directory that lacks the other side's changes of members"
 
 
 @define(eq=False)
@@ -189,7 +189,7 @@ class OnlyVoterCheck:
         self._pause_end = self._reactor.callLater(PAUSE_S, self._end_pause)
         if not self.pause_reason:
             self.pause_reason = (
-                f"This data folder may be an old copy: it has this node as the only voter, but {finding}. "
+                f"This data directory may be an old copy: it has this node as the only voter, but {finding}. "
                 "This node pauses for a few seconds, to see whether that lasts."
             )
             self._on_changed()
@@ -208,12 +208,12 @@ class OnlyVoterCheck:
 
 def old_copy_message(branch_id: str, finding: str, data_dir: str) -> str:
     return (
-        f"There are two clusters: this data folder has this node as the only voter, but {finding}. "
-        "Either the other nodes run on copies, as in a drill, or this folder is a copy from before they joined. "
+        f"There are two clusters: this data directory has this node as the only voter, but {finding}. "
+        "Either the other nodes run on copies, as in a drill, or this directory is a copy from before they joined. "
         "To tell which, check each node's data_dir, and compare the keys of both sides with cloudctl list --stale: "
         "a copy lacks the writes that the real cluster got after the copy was made. "
         "Each side may hold writes that exist nowhere else. Until you decide, this node serves only reads with ?stale. "
         f"If the other nodes are the copy, stop them, and run cloudctl dismiss {branch_id} with this node in --server. "
-        "If this folder is the copy, save its keys with cloudctl backup --stale FILE, stop this node, "
+        "If this directory is the copy, save its keys with cloudctl backup --stale FILE, stop this node, "
         f"move {data_dir} away, and start it again with join_url set."
     )

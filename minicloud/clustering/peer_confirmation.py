@@ -191,5 +191,5 @@ def _unconfirmed_message(node_ids: Sequence[str], own_id: str) -> str:
     return (
         f"{names} may have joined while this node was away, but no server that this node knows confirms that. "
         f"Start the missing members. If they are gone, and {names} really joined this cluster and not a copy of it, "
-        f"add {names} to the join_url of {own_id}, and restart {own_id} with the same data folder."
+        f"add {names} to the join_url of {own_id}, and restart {own_id} with the same data directory."
     )

@@ -33,14 +33,14 @@ def mixed_pair_problem(first: str, second: str) -> str | None:
         key, folder = first, second
         guesses = [(key, name_in(folder, key)), (key + "/", folder)]
     meant = ", or ".join(f"{one!r} and {other!r}" for one, other in guesses if not overlap_problem(one, other))
-    problem = f"{folder!r} is a folder, and {key!r} is a key. Give two keys, or two folders that end with /."
+    problem = f"{folder!r} is a folder, and {key!r} is a key. Pass two keys, or two folders that end with /."
     return f"{problem} Did you mean {meant}?" if meant else problem
 
 
 def overlap_problem(source: str, target: str) -> str | None:
     """Return a message if the names are equal, or if one folder is inside the other."""
     if source == target:
-        return f"The source and the target are both {source!r}. Give the new name as the target."
+        return f"The source and the target are both {source!r}. Pass the new name as the target."
     outer, inner = sorted((source, target), key=len)
     if not (outer.endswith("/") and inner.startswith(outer)):
         return None

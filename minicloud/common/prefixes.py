@@ -44,11 +44,11 @@ def open_end_problem(prefix: str, option: str) -> str | None:
     """
     if not is_open_ended(prefix):
         return None
-    return f"The prefix {prefix!r} ends in a letter or a digit, so it is no folder. {_advice(prefix, option)}"
+    return f"The prefix {prefix!r} ends in a letter or a digit, so it is not a folder. {_advice(prefix, option)}"
 
 
 def empty_prefix_problem(option: str) -> str:
-    return f"The prefix is empty, so it matches all keys. Give a folder, such as 'shop/'. For all keys, add {option}."
+    return f"The prefix is empty, so it matches all keys. Pass a folder, such as 'shop/'. For all keys, add {option}."
 
 
 def _advice(prefix: str, option: str) -> str:

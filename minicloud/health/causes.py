@@ -181,7 +181,7 @@ class _Evidence:
             if record.saw == "disk_full":
                 clauses.append(f"{node_id}'s disk was full")
             elif record.saw == "halted":
-                clauses.append(f"{node_id} could not use its data folder")
+                clauses.append(f"{node_id} could not use its data directory")
             elif record.stall_ms:
                 clauses.append(f"{node_id} stalled for {_seconds(record.stall_ms)}")
         return clauses

@@ -70,7 +70,9 @@ class DiskTrouble:
     def pause(self, error: DiskUnavailable) -> None:
         is_unreachable = isinstance(error, FolderUnreachable)
         if is_unreachable:
-            problem = f"This node cannot reach its data folder ({error}). It has paused, and will continue when it can."
+            problem = (
+                f"This node cannot reach its data directory ({error}). It has paused, and will continue when it can."
+            )
             self._report(NodeCondition.FOLDER_UNREACHABLE, problem)
         else:
             problem = f"The disk of this node is full ({error}). The node will continue when there is space."
@@ -98,7 +100,7 @@ class DiskTrouble:
         if self._conditions.problem(NodeCondition.DISK_FULL):
             _log.info("there is space on the disk again")
         else:
-            _log.info("the data folder can be reached again")
+            _log.info("the data directory can be reached again")
         for condition in _PAUSES:
             self._conditions.set(condition, "")
         self._driver.wake()

@@ -62,7 +62,7 @@ def assignments(text: str) -> Iterator[Assignment]:
             variables.values[name] = _REFERENCE.sub(resolve, _unquoted(found))
             yield Assignment(line, name, variables.values[name])
         elif name in variables.values:
-            raise BadInput("this name has no =, and so takes back the value of an earlier line; remove one", line)
+            raise BadInput("this name has no =, so it cancels the value of an earlier line; remove one", line)
         else:
             without_value.add(name)
         previous = found[0]

@@ -89,7 +89,7 @@ def check_no_foreign_data(files: Files, identity: Identity) -> None:
     extent = read_record(files, EXTENT_RECORD, identity.instance_id, Extent)
     for path in () if extent is None else extent.foreign_paths:
         if files.has(path):
-            advice = "move that file out of the data folder, or run cloudctl recover to go on with it"
+            advice = "move that file out of the data directory, or run cloudctl recover to continue with it"
             raise Damaged(files.describe(path), 0, "this node has not written it", advice)
 
 

@@ -28,5 +28,5 @@ class FailStop:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if isinstance(error, OSError):
-            self.failure = StorageFailed(f"data folder {self._folder}: {error}")
+            self.failure = StorageFailed(f"data directory {self._folder}: {error}")
             raise self.failure from error

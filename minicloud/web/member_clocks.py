@@ -64,7 +64,7 @@ class MemberClocks:
             earliest_s = await self.date_of(leader, timeout_s)
         except (RequestFailed, ValueError) as error:
             detail = f"An age is counted on the leader's clock, which cannot be read ({error})."
-            raise Code.LEADER_UNREACHABLE(f"{detail} Give a revision or a time.", **where_to_retry(leader)) from None
+            raise Code.LEADER_UNREACHABLE(f"{detail} Pass a revision or a time.", **where_to_retry(leader)) from None
         latest_s = earliest_s + MAX_DATE_LAG_S + self._reactor.seconds() - asked_at
         return int(min(max(earliest_s, node.wall_s()), latest_s) * 1000)
 

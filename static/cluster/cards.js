@@ -18,7 +18,7 @@ const UNKNOWN = "unknown";
 
 const RESOURCES = [
   ["Memory", "memory"],
-  ["Data folder", "folder"],
+  ["Data directory", "folder"],
   ["Disk free", "free"],
 ];
 

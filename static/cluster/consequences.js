@@ -7,7 +7,7 @@ export function consequencesOfAdding(member, cluster) {
   const points = [`Other members connect to it at ${member.raft_addr} (Raft) and ${member.http_addr || "the Raft port minus 10"} (HTTP).`];
   if (existing) points.push(`${member.node_id} is already a member. Its addresses will be updated.`);
   if (!member.voter && existing?.suffrage === "Voter") {
-    points.push("It stays a voter. To make it a learner, remove it and add it again, with an empty data folder.");
+    points.push("It stays a voter. To make it a learner, remove it and add it again, with an empty data directory.");
   } else if (!member.voter) {
     points.push(`It gets a copy of the data, but no vote. ${tolerance(voters, voters)}`);
   } else if (existing?.suffrage !== "Voter") {
@@ -25,7 +25,7 @@ export function consequencesOfRemoving(member, { status, ...cluster }) {
   else points.push(tolerance(voters, voters - 1));
   if (member.node_id === status.leader_id) points.push("It is the leader. Writes wait for a moment, until another voter takes over.");
   if (member.node_id === status.node_id) points.push("It serves this page. Use another node's dashboard afterwards.");
-  points.push("Its process keeps running, and its data is kept. Stop it yourself, and move its data folder away before it joins again.");
+  points.push("Its process keeps running, and its data is kept. Stop it yourself, and move its data directory away before it joins again.");
   return points;
 }
 

@@ -115,8 +115,8 @@ export async function reloadHistory() {
 async function obstacleOf(name) {
   const [item] = (await listNames({ prefix: name, limit: 1 })).items;
   if (item?.key !== name) return "";
-  if (item.lock || (await queueOf(name))) return "This key is a lock now, so no version can be put back.";
-  return item.lease ? "This key has a lease now, so no version can be put back." : "";
+  if (item.lock || (await queueOf(name))) return "This key is a lock now, so no version can be restored.";
+  return item.lease ? "This key has a lease now, so no version can be restored." : "";
 }
 
 function showFailure(error) {

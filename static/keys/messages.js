@@ -74,7 +74,7 @@ function needsToken(error, place, repeat) {
   }
   if (mayTakeFocus(place)) askForToken();
   if (rejectedToken) return untilNextToken(`${rejectionText()} Enter another one under Token.`);
-  return untilNextToken("This needs your token: enter it under Token. It is in the file “token” in your client folder.");
+  return untilNextToken("This needs your token: enter it under Token. It is in the file “token” in your client directory.");
 }
 
 /** The token field must not take the focus while the user works elsewhere. */

@@ -58,7 +58,7 @@ def test_a_data_folder_of_another_node_is_reported_on_one_line_and_not_changed(t
         failed = run(tmp_path, NODE, "--config", config)
         assert failed.returncode == 1
         assert failed.stderr.startswith(
-            f"minicloud: {config}: data_dir: data folder {Path('data/one')} belongs to node 'one'"
+            f"minicloud: {config}: data_dir: data directory {Path('data/one')} belongs to node 'one'"
         )
         assert failed.stderr.count("\n") == 1
         assert files_below(tmp_path / "data") == before
@@ -77,7 +77,7 @@ def test_a_data_folder_in_use_is_reported_on_one_line(tmp_path: Path) -> None:
             MINICLOUD_RAFT_ADDR=f"127.0.0.1:{raft_port}",
         )
         assert failed.returncode == 1
-        assert f"data_dir: data folder {Path('data/n')} is in use by another process" in failed.stderr
+        assert f"data_dir: data directory {Path('data/n')} is in use by another process" in failed.stderr
         assert failed.stderr.count("\n") == 1
         assert node.ask("GET", "/livez").status == 200
 
@@ -119,7 +119,7 @@ def test_a_data_folder_of_another_cluster_is_reported_on_one_line_and_keeps_its_
         theirs = nodes.add("theirs", bootstrap_expect=1).start().wait_ready()
         failed = run(tmp_path, NODE, "--config", ours.config, MINICLOUD_JOIN_URL=f"http://127.0.0.1:{theirs.http_port}")
         assert failed.returncode == 1
-        assert failed.stderr.startswith(f"minicloud: {ours.config}: data_dir: expected a data folder of cluster ")
+        assert failed.stderr.startswith(f"minicloud: {ours.config}: data_dir: expected a data directory of cluster ")
         assert failed.stderr.count("\n") == 1
         after = files_below(tmp_path / "data" / "ours")
         # The node had opened the folder, so the record ceases to promise that it was stopped in order.

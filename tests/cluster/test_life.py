@@ -48,7 +48,7 @@ def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config:
     lines = [line.split(": ", 1)[1] for line in node.log.splitlines()]
     assert lines[:3] == [
         f"config file: {tmp_path / config if config else 'none, only environment variables'}",
-        f"data folder: {tmp_path / 'data' / 'n'}",
+        f"data directory: {tmp_path / 'data' / 'n'}",
         f"dashboard: http://127.0.0.1:{node.http_port}/dashboard",
     ]
 
@@ -64,7 +64,7 @@ def test_data_survives_a_restart(tmp_path: Path) -> None:
         node.start().wait_ready()
         assert node.get("durable") == b"value"
         assert node.json("/cluster/status")["cluster_id"] == cluster_id
-        assert "bootstrap is ignored: the data folder already belongs to cluster" in node.log
+        assert "bootstrap is ignored: the data directory already belongs to cluster" in node.log
 
 
 def test_three_nodes_in_one_folder_form_a_cluster_and_leave_no_pid_file(tmp_path: Path) -> None:

@@ -332,7 +332,7 @@ def test_the_health_is_asked_directly_and_without_service_only_until_a_process_h
 
 def test_a_wrong_url_is_not_fatal(start: Start) -> None:
     service = start("one", *HARDLY_WATCHED, "--health", f"http://127.0.0.1:{free_ports(1)[0]}")
-    service.wait_for_message("Check the URL of --health, or give --rollback more time.")
+    service.wait_for_message("Check the URL of --health, or allow more time with --rollback.")
     assert service.quit(7) == 7
 
 

@@ -44,7 +44,7 @@ def test_a_clone_in_onedrive_keeps_its_data_outside(tmp_path: Path) -> None:
         assert "is the only voter" in run(clone, CLOUDCTL, "recover", "--config", node.config).stderr
         assert node.start(**variables).wait_ready().get("k") == b"v"
         assert node.end() == 0
-        assert f"data folder: {folder}" in node.log
+        assert f"data directory: {folder}" in node.log
         assert "left over" not in node.log
 
         shutil.rmtree(clone / "data")

@@ -53,7 +53,7 @@ def test_a_cluster_of_three_breaks_in_one_way_after_another(tmp_path: Path) -> N
         third.config = "elsewhere.yaml"
         (tmp_path / third.config).write_text(yaml.safe_dump(settings | {"data_dir": "elsewhere"}), encoding="utf-8")
         third.start()
-        expect_verdict("wrong_data_folder", "The data folder of node3", [first, second])
+        expect_verdict("wrong_data_folder", "The data directory of node3", [first, second])
 
         third.kill()
         third.config = "node3.yaml"

@@ -279,7 +279,7 @@ async def test_a_version_that_is_put_back_is_refused_and_undone_by_keyboard(node
         await page.click("put-back")
         await keys.answer("yes")
         await until_refusal(page, "shop has refused this: expected int")
-        assert await level_of(page, "value-message") == "none", "“Put back” is not green"
+        assert await level_of(page, "value-message") == "none", "“Restored” is not green"
 
         await page.until("document.querySelector('#versions :checked')?.value === '0'")
         assert await page.evaluate(CUT_OFF_PX) == 0, "the versions shrink before a remark is cut"

@@ -135,15 +135,15 @@ async def test_a_row_offers_only_an_undo_that_can_work(node: Node, browser: Brow
     publish(node, "mail", "a", failed(passed, last, "mail/"))
     page = await open_services(browser, node)
     again = ["mail/host, mail/new (added)", f"Changed again in revision {last}."]
-    put_back_host = "Put back mail/host as it was before…"
+    put_back_host = "Restore mail/host as it was before…"
     await until_rows(page, [*again, put_back_host], ["mail/port", "Undo…"], ["mail/host", "Undo…"])
 
     page.expect_errors("status of 409")
     await page.click_on(labelled(f"Undo: revision {moved} under mail/"))
     for key, revision in (("mail/port", moved), ("mail/host", first)):
-        await page.click_on(labelled(f"Put back {key} as it was before: revision {revision}"))
+        await page.click_on(labelled(f"Restore {key} as it was before: revision {revision}"))
         await KeysPage(page).answer("yes")
-        await page.until_text("services-list", "Put back at revision")
+        await page.until_text("services-list", "Restored at revision")
     assert values_in(node, "mail/") == {"host": "a", "port": "25", "new": "x"}
 
     newest = change(node, {"mail/port": "27"})

@@ -76,7 +76,7 @@ async def test_an_earlier_version_is_put_back(keys: KeysPage, place: Place) -> N
     await keys.page.click_on("document.getElementById('versions').children[1]")
     await keys.page.click("put-back")
     await keys.answer("yes")
-    await keys.message("Put back at revision")
+    await keys.message("Restored at revision")
     assert stored(place, "web/") == {"web/db": b"one"}
 
 

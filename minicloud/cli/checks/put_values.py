@@ -44,7 +44,7 @@ def check_arguments(key: str, value: str | None, *, prompt: bool, raw: bool) -> 
         advice = _how_to_put() if _ASSIGNMENT.match(key) else "To type it without showing it, add --prompt."
         raise click.UsageError(f"Missing argument 'VALUE'. {advice}")
     if value is not None and prompt:
-        raise click.UsageError("give either VALUE or --prompt, not both")
+        raise click.UsageError("pass either VALUE or --prompt, not both")
     if lacks_quotes and not raw:
         raise click.UsageError(f"VALUE has arrived without its quotes. {_USE_RAW}")
     if _ASSIGNMENT.match(key) and _ASSIGNMENT.match(value or "") and not raw:
@@ -101,7 +101,7 @@ def _from_pipe(data: bytes) -> bytes:
     if data.startswith((codecs.BOM_UTF8, *_UTF16_MARKS)):
         raise click.UsageError(
             "The value begins with a byte order mark, which PowerShell can add to a pipe. "
-            f"Give --prompt or '@FILE' instead. {_USE_RAW}"
+            f"Pass --prompt or '@FILE' instead. {_USE_RAW}"
         )
     return _single_line(data) or data
 

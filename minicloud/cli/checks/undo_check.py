@@ -72,7 +72,7 @@ def warn_unless_undoable(ctl: Invocation, revisions: Sequence[int], *, has_warne
             _warn_of_overflow(usage, is_certain=True)
         elif not is_explained:
             write_message(
-                "Warning: undo cannot take all of this back. Some earlier values are gone, "
+                "Warning: undo cannot revert all of this. Some earlier values are gone, "
                 "for example because the history keeps nothing for their keys."
             )
 
@@ -132,6 +132,6 @@ def _warn_of_rules(undo: minicloud.RewriteResult) -> bool:
 def _warn_of_overflow(usage: _Usage, *, is_certain: bool) -> None:
     cannot = "cannot" if is_certain else "may not be able to"
     write_message(
-        f"Warning: the history is full at {size(usage.limit_bytes)}, so undo {cannot} take all of this back. "
+        f"Warning: the history is full at {size(usage.limit_bytes)}, so undo {cannot} revert all of this. "
         "Earlier versions of other keys may be lost, too."
     )

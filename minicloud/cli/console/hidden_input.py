@@ -30,7 +30,7 @@ _CONTROL_CHARACTER = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 def ask_for_value(key: str) -> bytes:
     """Return the line that the user types, without its line end. Raises click.ClickException."""
     if not output.is_interactive():
-        raise click.UsageError("--prompt needs a terminal; in a script, give - for stdin, or @FILE")
+        raise click.UsageError("--prompt needs a terminal; in a script, pass - for stdin, or @FILE")
     try:
         typed = read_hidden(f"Value for {printable(key)} (not shown): ")
     except UnicodeError:
@@ -49,7 +49,7 @@ def ask_for_value(key: str) -> bytes:
             "To paste, use a right click or the terminal's menu. Nothing was stored."
         )
     if sys.platform == "linux" and len(value) >= _LINUX_LINE_BYTES:
-        raise click.ClickException("the value is too long for a terminal, so give it as @FILE. Nothing was stored.")
+        raise click.ClickException("the value is too long for a terminal, so pass it as @FILE. Nothing was stored.")
     return value
 
 

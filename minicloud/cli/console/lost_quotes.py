@@ -12,7 +12,7 @@ import sys
 
 # A pipe in PowerShell 5.1 passes only ASCII, and its > writes UTF-16, which put refuses.
 HOW_TO_KEEP_QUOTES = """\
-To keep the quotes, give --prompt or '@value.txt' in place of the value. In PowerShell, this writes that file:
+To keep the quotes, pass --prompt or '@value.txt' in place of the value. In PowerShell, this writes that file:
   [IO.File]::WriteAllText("$PWD/value.txt", 'VALUE')"""
 
 _ESCAPE = re.compile(r'\\[\\"]')

@@ -43,6 +43,6 @@ def _explained(error: OSError) -> click.ClickException:
     # ``tempdir`` is None if no folder is usable. The error then lists those that were tried.
     folder = f" {tempfile.tempdir}" if tempfile.tempdir else ""
     return click.ClickException(
-        f"cannot write to the temporary folder{folder}: {error.strerror or error}. "
-        "Set the variable TMPDIR to a folder with room for the whole input. Nothing was sent."
+        f"cannot write to the temporary directory{folder}: {error.strerror or error}. "
+        "Set the variable TMPDIR to a directory with room for the whole input. Nothing was sent."
     )

@@ -48,7 +48,7 @@ def locate(program: Sequence[str]) -> list[str]:
 
 def _why_not_found(name: str) -> str:
     if here := shutil.which(os.path.join(os.curdir, name)):
-        return f"there is no program {name!r} on the PATH. For the one in this folder, write {here}"
+        return f"there is no program {name!r} on the PATH. For the one in this directory, write {here}"
     folders = [os.curdir] if os.path.dirname(name) else [os.curdir, *os.get_exec_path()]
     if any(os.path.isfile(os.path.join(folder, name)) for folder in folders):
         return f"cannot start {name!r}: the file is not executable. {_INTERPRETER_HINT}"

@@ -53,7 +53,7 @@ def keys_in(folders: Sequence[NodeFolder]) -> list[str]:
             continue
         if (file := key_file_in(folder)) is None:
             raise click.ClickException(
-                f"{config}: {SETTING} names no file in that folder, and the new file needs the old keys. "
+                f"{config}: {SETTING} names no file in that directory, and the new file needs the old keys. "
                 "Copy the node's key file there, and name it in that setting. Nothing was changed."
             )
         with reading(file) as content:

@@ -24,7 +24,7 @@ _FORMAT = "minicloud-settings-cache"
 # begins differently, because it may be one of the user's own files.
 _BEGINNING = b'{"format":"%b"' % _FORMAT.encode()
 
-ADVICE = "Give another file, or delete this one."
+ADVICE = "Choose another file, or delete this one."
 
 _log = logging.getLogger("minicloud")
 

@@ -34,7 +34,7 @@ _SEEN = {
     "no_majority": "no majority responded to this node for {silent_ms} ms",
     "newer_term": "another node began a newer term",
     "disk_full": "the disk of this node was full or nearly full",
-    "halted": "this node could not use its data folder",
+    "halted": "this node could not use its data directory",
 }
 
 _log = Logger(namespace="minicloud.node.driver")  # Users' log filters know this name.

@@ -20,7 +20,7 @@ def id_is_taken(member: Member) -> ChangeRejected:
     """Return the error for an operator's join that would give a running member other addresses."""
     return ChangeRejected(
         f"The id {member.node_id} is taken: that member runs at {member.raft_addr}, with HTTP at {member.http_addr}. "
-        "If you mean that member, it has joined already. A new node needs another node_id and an empty data folder. "
+        "If you mean that member, it has joined already. A new node needs another node_id and an empty data directory. "
         f"To move {member.node_id}, stop it, change its addresses, and start it. "
         f"If only its listed addresses are wrong, leave it running, run 'cloudctl remove {member.node_id}', "
         "and repeat this join."
@@ -88,8 +88,8 @@ class Moves:
         if self._is_from_clone(present, request):
             self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(
-                f"{present.node_id} already runs, and this is a copy of its data folder. Stop the copy. "
-                "To add its machine, start it with an empty data folder and another node_id."
+                f"{present.node_id} already runs, and this is a copy of its data directory. Stop the copy. "
+                "To add its machine, start it with an empty data directory and another node_id."
             )
         if request.only == "move" and self._actual_addresses(present) is None:
             raise ChangeRejected(f"The leader has not reached {present.node_id} at {request.raft_addr} yet.")

@@ -151,7 +151,7 @@ def _ecdsa_key(jwk: _Jwk) -> PublicKey:
         point = {"x": _resized(jwk.x, size), "y": _resized(jwk.y, size)}
         loaded = jwt.PyJWK({"kty": "EC", "crv": jwk.crv, **point}, jwk.algorithm)
     except (jwt.PyJWTError, ValueError, OverflowError):
-        raise ValueError(f"its coordinates x and y are no point of {jwk.crv}") from None
+        raise ValueError(f"its coordinates x and y are not a point of {jwk.crv}") from None
     return PublicKey(loaded.key.public_numbers(), loaded)
 
 

@@ -164,7 +164,7 @@ def _granted_grace_ms(site: Site, token: Token, asked_ms: int) -> int:
     if asked_ms and len(site.access_control.deadlines.graces_left(token)) >= MAX_EARLIER_SECRETS:
         raise Code.TOO_MANY(
             f"The token {token.name!r} has {MAX_EARLIER_SECRETS} earlier secrets that still work, so nothing was "
-            "changed. Wait until one ends, or end them all with a grace of 0.",
+            "changed. Wait until one ends, or end them all with a grace period of 0.",
             limit=MAX_EARLIER_SECRETS,
         )
     left_s = site.node.ends_in(token)

@@ -315,7 +315,7 @@ async def test_cards_show_memory_and_disk_and_warn_of_a_nearly_full_disk(browser
     )
     page = await open_live(browser, nodes)
     await page.until("document.querySelectorAll('.node')[1].textContent.includes('128.0 MiB')")
-    assert [(card["Memory"], card["Data folder"], card["Disk free"]) for card in await cards(page)] == [
+    assert [(card["Memory"], card["Data directory"], card["Disk free"]) for card in await cards(page)] == [
         ("64.0 MiB", "2.0 KiB", "1.0 GiB"),
         ("128.0 MiB", "4.0 KiB", "1.0 MiB"),
         (DASH, DASH, DASH),

@@ -523,7 +523,7 @@ async def test_a_value_without_a_field_is_not_put_back_empty(node: Node, browser
     await assert_readable(table.page, "Use theirs")
     for name in names:
         text = (await table.values())[name]
-        assert "cannot put this value back" in text
+        assert "cannot restore this value" in text
         assert "Keep mine" not in text
         await table.press(f"Use theirs: {name}")
     merge(node, {"binary": "a colleague's"})

@@ -68,7 +68,7 @@ async def test_a_version_is_compared_and_put_back_unless_the_key_changes_meanwhi
     await until_diff(page, "question-diff", "5 bytes", "2 bytes")
     await page.fill("question-note", "back")
     await page.press("Enter")
-    await keys.message("Put back at revision")
+    await keys.message("Restored at revision")
     newest = send(node, "GET", "/history/db")["versions"][0]
     assert (newest["value_base64"], newest["note"]) == ("/wA=", "back")
     await page.click("history-back")
@@ -247,7 +247,7 @@ async def test_a_version_is_put_back_over_a_ttl_unless_the_key_changes_meanwhile
     await page.click("put-back")
     await until_diff(page, "question-diff", "trace", "info")
     await keys.answer("yes")
-    await keys.message("Put back at revision")
+    await keys.message("Restored at revision")
     assert [stored(node, "level")[field] for field in ("value", "expires_in")] == ["info", None]
 
 
@@ -265,6 +265,6 @@ async def test_no_version_is_offered_over_a_lease_or_a_lock(browser: Browser, no
     await choose_version(keys.page, 1)
     await keys.wait_for("download-version")
     assert not await keys.is_visible("put-back")
-    assert "no version can be put back" in await keys.page.text("history-hint")
+    assert "no version can be restored" in await keys.page.text("history-hint")
     send(node, "DELETE", f"/kv/{key}")
     await keys.wait_for("put-back")

@@ -117,7 +117,7 @@ async def test_no_later_message_denies_a_save_whose_response_was_lost(browser: B
     await page.click("save")
     await page.until_text("value-message", f"This key has changed. Your text is still here. {doubt}")
     await page.click("cancel")
-    await page.until_text("question-text", f"{doubt} Discarding does not take it back.")
+    await page.until_text("question-text", f"{doubt} Discarding does not undo it.")
     await keys.answer("yes")
     await page.until_text("value-text", "mine")
     assert await page.text("value-message") == doubt

@@ -49,7 +49,7 @@ class Age:
             history = self._program.log.model.history
             slowest_ms = self.times().earliest_ms + self._age_ms
             is_behind = history.highest_time_ms > slowest_ms + CLOCK_TOLERANCE_MS
-            expect(call, "give a revision" in call.error.problem.detail, True, HAS_REASON)
+            expect(call, "pass a revision" in call.error.problem.detail, True, HAS_REASON)
             expect(call, history.have_times_fallen or is_behind, True, HAS_REASON)
 
     def revisions(self, call: MethodCall, prefix: str) -> range:

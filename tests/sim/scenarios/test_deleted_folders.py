@@ -136,7 +136,7 @@ def test_nodes_that_cannot_see_their_files_pause_and_go_on_by_themselves(nodes):
     block(world, *world.machines)
     world.run(3.0)
     assert [code(process) for process in world.up] == ["folder_unreachable"] * nodes
-    with pytest.raises(Suspended, match="cannot reach its data folder"):
+    with pytest.raises(Suspended, match="cannot reach its data directory"):
         result(world, world.up[0].node.propose(Put("k", b"v"), 1.0))
     unblock(world)
     world.until(lambda: not any(map(code, world.up)), 1.1)

@@ -187,7 +187,7 @@ def test_two_nodes_cannot_share_a_folder():
     first, second = open_log(files), open_log(files)
     write(first, [1])
     write(second, [2])
-    assert "must be a folder of its own" in second.problem
+    assert "must be a directory of its own" in second.problem
     assert revisions_in(files) == [1]
 
 

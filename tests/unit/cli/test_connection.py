@@ -222,7 +222,7 @@ def test_two_differing_tokens_are_refused_unless_an_option_chooses(
     for options in ((), ("-s", "prod2")):
         refused = shell.cloudctl("put", "result", "v", *options)
         assert (refused.status, "different tokens" in refused.err, token in refused.err) == (2, True, False)
-    with pytest.raises(ValueError, match="AUTH_TOKEN and the folder of MINICLOUD_CLIENT"):
+    with pytest.raises(ValueError, match="AUTH_TOKEN and the directory of MINICLOUD_CLIENT"):
         shell.target_of_python()
     assert shell.network.seen == []
 
@@ -418,7 +418,7 @@ def test_a_fence_applies_if_a_cluster_does_not_tell_its_id(shell: Surroundings, 
 
 @pytest.mark.parametrize("refusal", [problem(401, "unauthorized"), raw(401, b"<html>")], ids=["node", "proxy"])
 def test_a_401_says_why_no_token_was_sent(shell: Surroundings, refusal) -> None:
-    reason = "No token was sent to http://x:80: the client folder's token is for HTTPS"
+    reason = "No token was sent to http://x:80: the client directory's token is for HTTPS"
     shell.network.serve("x:80", always=refusal)
     shell.export("MINICLOUD_CLIENT=prod")
     for command in ("get k", "put result v", "watch k", "export"):

@@ -71,8 +71,8 @@ def test_a_missing_date_or_zone_is_filled_in(in_berlin: None, typed: str, sent: 
     ("typed", "message"),
     [
         ("2026-03-29 02:30", "does not exist in local time"),
-        ("2026-10-25 02:30", r"occurs twice .* Give 2026-10-25T02:30:00\+02:00 or 2026-10-25T02:30:00\+01:00"),
-        ("23:50", r"2026-12-28T23:50:00.000\+01:00 is in the future. For an earlier day, give the date"),
+        ("2026-10-25 02:30", r"occurs twice .* Use 2026-10-25T02:30:00\+02:00 or 2026-10-25T02:30:00\+01:00"),
+        ("23:50", r"2026-12-28T23:50:00.000\+01:00 is in the future. For an earlier day, include the date"),
         ("2027-01-01", "is in the future"),
     ],
 )

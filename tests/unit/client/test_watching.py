@@ -82,7 +82,7 @@ def test_current_keys_are_no_place_to_continue_from(network: Network) -> None:
 
 
 def test_an_empty_key_does_not_mean_all_keys(network: Network) -> None:
-    with pytest.raises(ValueError, match="to watch all keys, give no key"):
+    with pytest.raises(ValueError, match="to watch all keys, omit the key"):
         network.result(anext(network.client(A).watch(key="")))
 
 

@@ -35,7 +35,7 @@ def test_bootstrap_is_ignored_if_the_data_folder_belongs_to_a_cluster(captured_l
     first = bootstrapping().start()
     again = bootstrapping(files=first.files.kill()).start()
     assert again.storage.identity.cluster_id == "a-cluster"
-    assert "bootstrap is ignored: the data folder already belongs to cluster a-cluster" in captured_log(
+    assert "bootstrap is ignored: the data directory already belongs to cluster a-cluster" in captured_log(
         "minicloud.identity.participation"
     )
 

@@ -165,12 +165,13 @@ def test_a_data_folder_of_another_cluster_is_rejected_with_both_ids_and_both_way
     decision = decide(OURS, (ABSENT, OTHER_CLUSTER))
     assert decision.action is Action.REJECT
     assert decision.reason.startswith(
-        "data_dir: expected a data folder of cluster theirs (the cluster of http://b:1 in join_url), but "
+        "data_dir: expected a data directory of cluster theirs (the cluster of http://b:1 in join_url), but "
         "data/node1 belongs to cluster ours. "
         "If that address no longer belongs to your cluster, take it out of join_url. "
     )
     assert (
-        "stop the nodes of cluster theirs, move their data folders away, and start this node first" in decision.reason
+        "stop the nodes of cluster theirs, move their data directories away, and start this node first"
+        in decision.reason
     )
     assert "move data/node1 away, and start this node again" in decision.reason
 

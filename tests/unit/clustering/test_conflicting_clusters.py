@@ -162,7 +162,7 @@ def test_a_restarted_member_fails_if_join_url_names_another_cluster() -> None:
     again = restarted_member_of_three()
     again.others.status = {A: status("theirs", node_id="other")}
     again.start()
-    assert "expected a data folder of cluster" in str(again.failures[0])
+    assert "expected a data directory of cluster" in str(again.failures[0])
 
 
 def test_a_starting_node_reports_starting_and_not_stopping() -> None:
@@ -188,7 +188,9 @@ def test_a_data_folder_of_another_cluster_is_rejected() -> None:
     again = bootstrapping(files=files)
     again.others.status = {A: status("theirs", node_id="other")}
     again.start()
-    assert "expected a data folder of cluster theirs (the cluster of http://a:1 in join_url)" in str(again.failures[0])
+    assert "expected a data directory of cluster theirs (the cluster of http://a:1 in join_url)" in str(
+        again.failures[0]
+    )
     assert not again.links.listens_on
 
 

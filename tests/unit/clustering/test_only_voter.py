@@ -278,6 +278,6 @@ def test_stopping_leaves_no_timer():
 
 def test_the_message_tells_the_cases_apart_before_it_advises_moving_the_folder():
     message = old_copy_message("branch-1", "node n2 lists it", "data/n1")
-    parts = ("drill", "or this folder is a copy", "To tell which", "cloudctl dismiss branch-1 ", "move data/n1 away")
+    parts = ("drill", "or this directory is a copy", "To tell which", "cloudctl dismiss branch-1 ", "move data/n1 away")
     assert tuple(sorted(parts, key=message.index)) == parts
     assert "probably" not in message

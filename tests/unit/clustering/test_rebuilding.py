@@ -102,7 +102,7 @@ def test_a_damaged_data_folder_of_another_cluster_is_rejected() -> None:
     startup, damage = damaged()
     startup.others.status = {A: status("theirs", node_id="other")}
     results = begin_rebuilding(startup, damage)
-    assert "expected a data folder of cluster theirs" in str(results[0].value)
+    assert "expected a data directory of cluster theirs" in str(results[0].value)
 
 
 def test_a_damaged_duplicate_does_not_ask_again_at_its_next_start() -> None:

@@ -388,7 +388,7 @@ def test_an_expired_ca_that_keeps_cloudctl_out_must_be_changed() -> None:
 def test_the_advice_for_lost_data_saves_the_tokens() -> None:
     verdict = judge([node("n1", problem="Gone.", problem_code="data_lost")])
     assert "backup --stale FILE." in verdict.next_step
-    assert "put back" in verdict.next_step
+    assert "restore a data directory" in verdict.next_step
     assert "restart" not in verdict.next_step
 
 

@@ -244,13 +244,13 @@ def test_a_late_join_request_of_an_old_instance_does_not_remove_the_new_one():
     new = world.start(name)
     granted(world, join(world, name))
     world.until(lambda: world.configuration.is_voter(name), 5.0)
-    with pytest.raises(ChangeRejected, match="already runs with another data folder"):
+    with pytest.raises(ChangeRejected, match="already runs with another data directory"):
         result(world, leader.node.join(late, 10.0))
     # A new leader has not heard from any member yet
     (third,) = others(world, leader.node_id, name)
     ask(leader, lambda: leader.node.transfer(third, 2.0))
     world.until(lambda: leads(world.process(third)), 1.0)
-    with pytest.raises(ChangeRejected, match="already runs with another data folder"):
+    with pytest.raises(ChangeRejected, match="already runs with another data directory"):
         result(world, world.process(third).node.join(late, 10.0))
     assert world.configuration.get(name).instance_id == new.instance_id
     settle(world)

@@ -110,7 +110,7 @@ def test_a_relative_data_folder_is_checked_where_the_node_would_run(tmp_path: Pa
     assert check(config="plain.yaml")[0] == 0
     status, messages = check("--rundir", "elsewhere", config="plain.yaml")
     assert status == 1
-    assert f"the working folder {tmp_path / 'elsewhere'} has no store" in messages
+    assert f"the working directory {tmp_path / 'elsewhere'} has no store" in messages
 
 
 def open_data_folder() -> Storage:

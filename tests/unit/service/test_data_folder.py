@@ -104,7 +104,7 @@ def test_a_service_makes_a_store_only_in_its_own_folder(config, tmp_path):
 @pytest.mark.parametrize("content", [b"", b"data", b"/one\n/two", b"\xff\xfe/\0a\0"])
 def test_a_file_that_names_no_folder_is_refused(config, content):
     Path("file").write_bytes(content)
-    assert "expected a folder, but file is a file" in refusal(config, "data_dir: file")
+    assert "expected a directory, but file is a file" in refusal(config, "data_dir: file")
 
 
 # Synced folders
@@ -168,7 +168,7 @@ def test_a_pointer_from_powershell_is_read(synced, tmp_path):
 def test_a_target_that_is_emptied_or_missing_is_refused(synced):
     folder = start(synced).path
     (folder / "identity.json").unlink()
-    assert f"the data is in {folder}, but that folder is missing or has no data" in refusal(synced)
+    assert f"the data is in {folder}, but that directory is missing or has no data" in refusal(synced)
     folder.rmdir()
     assert f"delete the file {DATA}" in refusal(synced)
 

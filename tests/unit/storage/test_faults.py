@@ -48,7 +48,7 @@ def test_nothing_is_written_after_a_failed_sync():
     whole = receive(storage, meta(30), data)
     storage.append(entries(7, 8))
     files.fail_sync()
-    with pytest.raises(StorageFailed, match=r"data folder .*: .*Input/output error") as caught:
+    with pytest.raises(StorageFailed, match=r"data directory .*: .*Input/output error") as caught:
         storage.sync()
     assert "\n" not in str(caught.value)
     steps = []

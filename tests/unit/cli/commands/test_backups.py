@@ -130,7 +130,7 @@ def test_a_backup_from_a_node_that_has_restarted_alone_warns_and_replaces_no_fil
     file.write_bytes(b"of last night")
     refused = cloudctl("backup", "--stale", str(file))
     assert (refused.status, file.read_bytes(), list(file.parent.iterdir())) == (1, b"of last night", [file])
-    assert "give a new name" in refused.err
+    assert "choose a new name" in refused.err
     done = cloudctl("backup", "--stale", str(file.with_name("new")))
     assert (done.status, file.with_name("new").read_bytes()) == (0, BACKUP)
     assert "Warning: Keys may be missing" in done.err
@@ -336,7 +336,7 @@ def test_verify_works_when_the_client_folder_is_lost(
     assert json.loads(cloudctl("-o", "json", "restore", str(file), "--verify").out)["keys"] == 2
     refused = cloudctl("restore", str(file), "--yes")
     assert refused.status == 2
-    assert "expected the folder 'client'" in refused.err
+    assert "expected the directory 'client'" in refused.err
 
 
 @pytest.fixture

@@ -47,7 +47,7 @@ def test_find_says_if_no_match_may_come_from_a_slip(cloudctl, world):
     assert "the cluster has no keys" in cloudctl("find", "db-old").err
     world.put("shop/host", b"db-new")
     assert cloudctl("find", "db-old", "shop/").err == "No key under 'shop/' has 'db-old' in its name or value.\n"
-    slips = {"db shpo/": "no key begins with 'shpo/'", "db* shop/": "* is no wildcard", "db shop/*": "* is no wildcard"}
+    slips = {"db shpo/": "no key begins with 'shpo/'", "db* shop/": "not a wildcard", "db shop/*": "not a wildcard"}
     for words, remark in slips.items():
         done = cloudctl("find", *words.split())
         assert (done.status, done.out, remark in done.err) == (3, b"", True)

@@ -72,7 +72,7 @@ def test_a_change_that_overflows_the_history_says_so(cloudctl, by_hand, world, m
     monkeypatch.setattr(draft_file, "run_editor", replace_large_values)
     done = by_hand(*command.format(created).split())
     assert done.status == 0
-    assert FULL in done.err and "cannot take all" in done.err and "other keys" in done.err
+    assert FULL in done.err and "cannot revert all" in done.err and "other keys" in done.err
 
 
 @pytest.mark.thorough(but_first=1)

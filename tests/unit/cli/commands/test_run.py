@@ -41,7 +41,7 @@ def listing(**values: str):
 @pytest.mark.parametrize(
     ("arguments", "advice"),
     [
-        (("shop/",), "give the command to run after --"),
+        (("shop/",), "pass the command to run after --"),
         (PROGRAM, "Missing argument"),
         (("shop", *PROGRAM), "must end with /, and 'shop' does not. Did you mean 'shop/'?"),
         (("shared/", "shop", *PROGRAM), "Did you mean 'shop/'?"),

@@ -62,7 +62,11 @@ def test_the_output_of_create_is_a_token_file(cluster: StandInCluster, cloudctl:
 def test_a_prefix_is_no_pattern(cluster: StandInCluster, cloudctl: Cloudctl, words) -> None:
     cloudctl("token", "create", "old", "--prefix", "a/")
     refused = cloudctl("token", *words)
-    assert (refused.status, "prefixes are no patterns" in refused.err, "--raw-prefix" in refused.err) == (2, True, True)
+    assert (refused.status, "prefixes are not patterns" in refused.err, "--raw-prefix" in refused.err) == (
+        2,
+        True,
+        True,
+    )
     assert rights_in_list(cloudctl)[1:] == ["old\tread, write\ta/\tnever"]
 
 
@@ -196,7 +200,7 @@ def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Clou
     cluster.nodes["node1"].script += [succeed(None), ProposalUnresolved()]  # The first step is the ping.
     unknown = cloudctl("token", "create", "c", "--all-keys")
     assert (unknown.status, unknown.out) == (6, b"")
-    assert "rotate it, with a grace of 0" in unknown.err
+    assert "rotate it, with a grace period of 0" in unknown.err
 
 
 def test_without_auth_token_there_is_nothing_to_guard(network: Network, cloudctl: Cloudctl) -> None:

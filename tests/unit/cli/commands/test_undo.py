@@ -96,7 +96,7 @@ def test_a_partial_undo_that_can_take_back_nothing_is_no_success(cloudctl, world
     world.put("k", b"2")
     for option in ("--yes", "--dry-run"):
         done = cloudctl("undo", "--revision", first, "--partial", option)
-        assert done.status == 4 and "Nothing can be taken back." in done.out.decode() + done.err
+        assert done.status == 4 and "Nothing can be undone." in done.out.decode() + done.err
     assert cloudctl("undo", "k", "--at", "0s", "--partial", "--yes").out == b"Nothing to change.\n"
 
 
@@ -155,7 +155,7 @@ def test_an_undo_by_author_works_on_a_busy_cluster(cloudctl, network, monkeypatc
     assert (done.status, world.value("web/db")) == (0, b"good")
     assert done.err.splitlines() == [
         "~ web/db: bad -> good",
-        f"The oldest change to take back is revision {first}.",
+        f"The oldest change to undo is revision {first}.",
         f"Note: {json.loads(done.out)['remark']}",
     ]
 

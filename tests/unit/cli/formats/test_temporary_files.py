@@ -40,5 +40,5 @@ def test_the_message_names_the_folder(
             patch.setattr("tempfile.TemporaryFile", lambda **options: io.BufferedRandom(FullDisk()))
         failed = cloudctl(*command.split())
     assert (failed.status, network.seen) == (1, [])
-    assert f"cannot write to the temporary folder {tmp_path / 'scratch'}: " in failed.err
+    assert f"cannot write to the temporary directory {tmp_path / 'scratch'}: " in failed.err
     assert "The result" not in failed.err

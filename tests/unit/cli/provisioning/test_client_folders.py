@@ -103,7 +103,7 @@ def test_a_taken_name_leads_to_rotate(cloudctl: Cloudctl) -> None:
     refused = cloudctl(*CREATE)
     assert refused.status == 4
     assert "token rotate" in refused.err
-    assert b"in the new client folder app" in cloudctl(*REPLACE).out
+    assert b"in the new client directory app" in cloudctl(*REPLACE).out
     assert author_of_a_write(cloudctl) == "shop"
 
 

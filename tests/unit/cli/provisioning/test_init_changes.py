@@ -70,7 +70,7 @@ def test_a_moved_node_keeps_its_aliases_and_its_data_and_all_others_learn_of_it(
         "prod/node1: copy node.yaml to 10.0.0.1.",
         "prod/node2: copy node.yaml to 10.0.0.2.",
         "prod/node3: copy it to kv3.example.com, and open ports 7001 and 7011.",
-        "prod/client: copy servers into each copy of this folder.",
+        "prod/client: copy servers into each copy of this directory.",
         "Stop node3 at the old address before you start it at the new one. The other nodes need no restart.",
     ]
     configs = {f"node{n}/node.yaml" for n in (1, 2, 3)}
@@ -104,7 +104,7 @@ def test_a_missing_folder_is_pointed_out_because_its_node_may_still_be_a_member(
     for node in ("node2", "node3"):
         (PROD / node).rename(node)
     (warning,) = (line for line in init("--renew") if line.startswith("Warning"))
-    assert "no folder for https://10.0.0.2:9001 and https://10.0.0.3:9001" in warning
+    assert "no directory for https://10.0.0.2:9001 and https://10.0.0.3:9001" in warning
     for node in ("node2", "node3"):
         Path(node).rename(PROD / node)
     assert "Warning" not in "".join([*init("--renew"), *init("--move", "node2=10.0.0.8"), *init("--remove", "node3")])

@@ -90,9 +90,9 @@ def test_a_rotation_keeps_the_keys_of_every_node(init, encoding):
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (Path.unlink, "names no file in that folder"),
+        (Path.unlink, "names no file in that directory"),
         (lambda file: file.write_text("correct horse\n"), "line 1"),
-        (lambda file: edit("node2", file.name, f"/run/{file.name}"), "names no file in that folder"),
+        (lambda file: edit("node2", file.name, f"/run/{file.name}"), "names no file in that directory"),
         (lambda _: edit("node2", "relative_to: config", ""), "lacks 'relative_to: config'"),
     ],
 )

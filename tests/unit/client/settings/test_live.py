@@ -266,7 +266,7 @@ def test_the_cache_may_be_in_the_home_folder(program: Program, tmp_path: Path, m
 def test_another_file_is_never_overwritten(program: Program, tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
     file.write_bytes(b"port: 1")
-    with pytest.raises(ValueError, match="Give another file"):
+    with pytest.raises(ValueError, match="Choose another file"):
         program.start(cache=file)
     assert file.read_bytes() == b"port: 1"
 

@@ -75,7 +75,11 @@ def test_keys_are_fetched_hourly_and_on_demand_but_not_too_often():
             document(issuer="https://issuer.test/", jwks_uri="https://issuer.test/keys"),
             "another issuer",
         ),
-        (DISCOVERY_PATH, document(issuer="https://issuer.test", jwks_uri="http://issuer.test:443/keys"), "no https://"),
+        (
+            DISCOVERY_PATH,
+            document(issuer="https://issuer.test", jwks_uri="http://issuer.test:443/keys"),
+            "not an https://",
+        ),
     ],
     ids=lambda each: each if isinstance(each, str) else "",
 )
@@ -133,8 +137,8 @@ def test_other_keys_of_a_jwks_are_skipped_with_a_reason():
         (ecdsa.jwk(key_ops=["encrypt"]), "key_ops"),
         (ecdsa.jwk(d="AAAA"), "private"),
         (ecdsa.jwk(crv="secp256k1"), "'secp256k1'"),
-        (ecdsa.jwk(x=ecdsa.jwk()["y"]), "no point"),
-        (ecdsa.jwk(x="AQAA" + ecdsa.jwk()["x"]), "no point"),
+        (ecdsa.jwk(x=ecdsa.jwk()["y"]), "not a point"),
+        (ecdsa.jwk(x="AQAA" + ecdsa.jwk()["x"]), "not a point"),
         ({"kty": "OKP", "kid": "k", "crv": "Ed25519", "x": ecdsa.jwk()["x"]}, "'OKP'"),
     ]
     for entry, words in others:

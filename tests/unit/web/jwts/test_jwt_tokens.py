@@ -40,7 +40,7 @@ def test_such_a_token_has_no_secret_no_ttl_and_no_pattern(world, issuer):
     for body, words in (
         (pair | {"admin": True}, "admin"),
         (pair | {"ttl": "1h"}, "ttl"),
-        (pair | {"subject": "repo:acme/*"}, "no pattern"),
+        (pair | {"subject": "repo:acme/*"}, "not a pattern"),
         (pair | {"subject": "main\n"}, "control characters"),
         (pair | {"subject": "s" * 1025}, "1024 bytes"),
         (pair | {"issuer": issuer.url + "/"}, f"lists {issuer.url!r}"),

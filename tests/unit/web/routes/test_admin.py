@@ -36,7 +36,7 @@ def test_a_node_with_another_secret_cannot_take_the_id_of_a_member(make_world, n
     refused = post(world, "/raft/join", body, JSON | {"Minicloud-Join-Proofs": "theirs"}, node=node)
     assert (refused.problem, refused.json["wrong_secret"]) == ("change_refused", True)
     rotating = post(world, "/raft/join", body, JSON | {"Minicloud-Join-Proofs": "theirs,ours"}, node=node)
-    assert "already runs with another data folder" in rotating.json["detail"]
+    assert "already runs with another data directory" in rotating.json["detail"]
 
 
 def test_a_node_joins_through_any_member(world, node):
