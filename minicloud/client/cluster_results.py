@@ -69,7 +69,7 @@ class NodeReport:
     Otherwise, this is empty.
     """
     led_members: tuple[str, ...] = ()
-    """This node's members, if it leads while another node leads with different members.
+    """This node's members, if it is a leader and another leader lists different members.
 
     An example is ``("node1", "node2 (learner)")``. In all other cases, this is empty.
     """
@@ -78,7 +78,7 @@ class NodeReport:
 
 @frozen
 class VerifiedMember:
-    """What ``verify`` has found on one member."""
+    """What ``verify`` found on one member."""
 
     node_id: str
     result: Literal["ok", "differs", "damaged", "unknown"]
@@ -88,7 +88,7 @@ class VerifiedMember:
     agrees. ``damaged``: it had a damaged file, which it may have replaced by now.
     """
     detail: str = ""
-    """A sentence that names the damaged files, or says why the result is unknown."""
+    """A sentence that lists the damaged files, or says why the result is unknown."""
 
 
 @frozen
@@ -114,13 +114,16 @@ class TopRow:
     request: str
     """Such as ``PUT /kv/carts/…``."""
     forwarded: bool
-    """Whether this is only the leader's time for requests that a follower forwarded and counted."""
+    """Whether the row shows only the leader's time for forwarded requests.
+
+    The follower that forwarded them counts the requests themselves.
+    """
     seconds: float
-    """How long the node has counted."""
+    """How long the node counted."""
     busy_seconds: float
-    """How long the node worked on these requests, without consensus and the disk."""
+    """How long the node worked on these requests, excluding consensus and disk time."""
     requests: int
-    """How many requests got their response."""
+    """How many requests were answered."""
     bytes: int
     """The size of the bodies, in both directions."""
     failed: Mapping[int, int]
@@ -139,11 +142,11 @@ class TopResult:
     """The result of ``top``."""
 
     rows: tuple[TopRow, ...]
-    """The busiest first."""
+    """The rows, with the busiest first."""
     nodes: tuple[str, ...]
-    """The ids of the nodes that have counted."""
+    """The ids of the nodes that counted their requests."""
     missing: Mapping[str, str]
-    """Maps the id of each other member to the reason why it has not counted."""
+    """Maps the id of each other member to the reason why it could not count."""
 
 
 @frozen
@@ -153,35 +156,35 @@ class TokenInfo(Sparse):
     name: str
     read_only: bool
     prefixes: tuple[str, ...]
-    """The prefixes of the keys that the token may access. Empty if it may access all keys."""
+    """The prefixes of the keys that the token can access. Empty if it can access all keys."""
     expires_in_s: float | None
-    """The seconds that the token has left at most; None if it never expires."""
+    """The maximum number of seconds until the token expires; None if it never expires."""
     secret: str = field(repr=False, metadata={JSON_NAME: "token"})
     """What the application sends as its ``token``. Empty unless it was just created or rotated."""
     document: Mapping[str, Any] = field(repr=False)
     """The JSON object from the response."""
     read_prefixes: tuple[str, ...] = ()
-    """Further prefixes that the token may read, but not write.
+    """Additional prefixes that the token can read, but not write.
 
     A read-only token lists all its prefixes in ``prefixes`` instead.
     """
     backup: bool = False
-    """Whether the token may make a backup that includes the tokens and the history's rules."""
+    """Whether the token can make a backup that includes the tokens and the history rules."""
     admin: bool = False
-    """Whether the token may do all that ``auth_token`` may."""
+    """Whether the token can do everything that ``auth_token`` can."""
     needs_replacing: bool = False
-    """Whether ``cloudctl status`` warns of the token's expiry."""
+    """Whether ``cloudctl status`` warns about the token's expiry."""
     created: datetime | None = None
     """None for a token from before the cluster was upgraded to 0.21."""
     earlier_secrets_expire_in_s: tuple[float, ...] = ()
-    """The seconds that each secret from before a rotation has left at most."""
+    """For each secret from before a rotation, the maximum number of seconds until it expires."""
     last_used: datetime | None = None
-    """The last use that is known. Only ``tokens()`` fills in this field and the next two."""
+    """The last known use. Only ``tokens()`` fills in this field and the next two."""
     known_since: datetime | None = None
-    """Since when the token's uses are known. If it is None, ``last_used`` may lack any use."""
+    """The time since which all uses are known. If None, ``last_used`` may have missed any use."""
     uncounted: tuple[str, ...] = ()
     """Each reason why ``known_since`` is None, such as a member that is down."""
     issuer: str | None = None
-    """The claim ``iss`` of the JWTs that prove the token. None for a token with a secret."""
+    """The ``iss`` claim of the JWTs that authenticate as this token. None if it has a secret."""
     subject: str | None = None
-    """The claim ``sub`` of those JWTs."""
+    """The ``sub`` claim of those JWTs."""

@@ -37,7 +37,7 @@ class KeyVersion:
     previous_value: bytes | None = None
     """The value that this version replaced. None unless ``previous_kind`` is ``put``."""
     keys_in_revision: int | None = field(default=None, eq=False)
-    """How many keys this revision has changed, not counting keys that expire. None if unknown."""
+    """How many keys this revision changed, not counting keys that expire. None if unknown."""
 
 
 @frozen
@@ -122,13 +122,13 @@ class RewriteResult:
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
     left_out: tuple[LeftOutKey, ...] = ()
-    """The first 1,000 keys that an undo with ``partial`` could not revert, and has left out."""
+    """The first 1,000 keys that an undo with ``partial`` could not revert, and skipped."""
     left_out_count: int = 0
-    """The total number of keys that were left out."""
+    """The total number of keys that the undo skipped."""
     unknown_revisions: tuple[int, ...] = ()
     """The revisions that an undo with ``partial`` could not fully revert.
 
-    The history lacks some of their changes.
+    Some of their changes are missing from the history.
     """
     incomplete: bool = False
     """Whether an undo with ``partial`` may have missed keys that ``left_out`` does not list.
@@ -136,15 +136,15 @@ class RewriteResult:
     The history no longer has the names of such keys.
     """
     revisions: tuple[int, ...] = field(default=(), eq=False)
-    """The revisions that this call has written. A large undo takes several revisions."""
+    """The revisions that this call wrote. A large undo takes several revisions."""
     remark: str = ""
-    """A remark about an undo, to be shown to the user.
+    """A message about an undo, to be shown to the user.
 
     For example, an undo by author may warn that the history has dropped some changes, which that
     author may have made.
     """
     first_revision: int | None = field(default=None, eq=False)
-    """The oldest revision that the undo would take back.
+    """The oldest revision that the undo would revert.
 
     Set only in the dry run of an undo by author.
     """
@@ -156,16 +156,16 @@ class RewriteResult:
 
 @frozen
 class SetAsideFolder:
-    """A folder into which a node has moved its damaged files, before it fetched the data again."""
+    """A directory into which a node moved its damaged files before it fetched the data again."""
 
     node_id: str
     path: str
-    """The folder's path on that node's machine."""
+    """The directory's path on that node's machine."""
 
 
 @frozen
 class ForgetResult(Sparse):
-    """What ``forget`` has removed, and where the values may still exist.
+    """What ``forget`` removed, and where the values may still exist.
 
     The counts of what was removed are None after a retry, which finds nothing left to count.
     """
@@ -181,11 +181,11 @@ class ForgetResult(Sparse):
     If there are any, the caller may have meant a prefix.
     """
     set_aside: tuple[SetAsideFolder, ...] = ()
-    """The folders of damaged files that may still contain the values. Delete them by hand."""
+    """The directories of damaged files that may still contain the values. Delete them by hand."""
     unreached: tuple[str, ...] = ()
     """The members that could not be reached.
 
-    They may also have folders like those in ``set_aside``.
+    They may also have directories like the ones in ``set_aside``.
     """
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
