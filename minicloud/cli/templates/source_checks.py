@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from jinja2 import Environment, TemplateAssertionError, nodes
 
@@ -19,9 +19,10 @@ _NEVER_STRINGS = (nodes.Compare, nodes.Test, nodes.UnaryExpr, nodes.Sub, nodes.D
 # These patterns are searched in the template's own text, in which a NUL stands for each tag. The
 # first group has the tags that are meant.
 _PARTS_OF_URLS = (
-    re.compile(r"""://([^\s/?#"'<>]*)@"""),  # The user name and the password.
+    # The user name and the password. In ``sqlserver://db1;user=me@corp``, the @ is in an option.
+    re.compile(r"""://((?:(?![;,]\w+=)[^\s/?#"'<>])*)@"""),
     re.compile(r"""://[^\s?#"'<>]*+\?([^\s#"'<>]*)"""),  # The query.
-    re.compile(r"""\?([\w.\[\]\0-]+=[^\s#"'<>]*)"""),  # The query of a URL without a scheme.
+    re.compile(r"""\?([\w.&\[\]\0-]+=[^\s#"'<>]*)"""),  # The query of a URL without a scheme.
 )
 _QUOTED = re.compile(r"""("(?:\\.|[^"\\\n])*+"|'[^'\n]*')""")
 
@@ -32,6 +33,7 @@ def check_source(tree: nodes.Template, environment: Environment) -> None:
         raise TemplateAssertionError("reads another file, which a template cannot do. Copy its text here", node.lineno)
     _check_names(tree, environment)
     encoded_names = _encoded_names(tree)
+    quoted_names = _quoted_names(tree)
     for parts in _variants(tree.body):
         for tag in _tags_in(parts, _PARTS_OF_URLS):
             if not _fits_url(tag, encoded_names):
@@ -39,7 +41,7 @@ def check_source(tree: nodes.Template, environment: Environment) -> None:
                     "is in the user name, the password or the query of a URL. Add urlencode", tag.lineno
                 )
         for tag in _tags_in(parts, [_QUOTED]):
-            if name := _quoting_filter(tag):
+            if name := _quoting_filter(tag, quoted_names):
                 raise TemplateAssertionError(
                     f"is inside quotes, but {name} adds its own quotes. Remove those around the tag. "
                     f'To add text, write {{{{ ("Bearer " ~ X) | {name} }}}}',
@@ -69,14 +71,25 @@ def _mapped_filter(call: nodes.Filter) -> str:
 
 def _variants(body: Iterable[nodes.Node]) -> list[_Parts]:
     """Return ways in which the statements may print, such that each branch is in at least one."""
-    choices = [_variants_of_statement(statement) for statement in body]
+    choices = [_variants_of(node) for node in body]
     count = max(map(len, choices), default=1)
     return [[part for each in choices for part in each[min(index, len(each) - 1)]] for index in range(count)]
 
 
+def _variants_of(node: nodes.Node) -> list[_Parts]:
+    match node:
+        case nodes.Output():
+            return _variants(node.nodes)
+        case nodes.Const(value=str(text)):
+            return [[nodes.TemplateData(text)]]
+        case nodes.CondExpr():  # As in ``{{ "?" if loop.first else "&" }}``.
+            return [parts for branch in (node.expr1, node.expr2) if branch for parts in _variants_of(branch)]
+        case nodes.Expr():
+            return [[node]]
+    return _variants_of_statement(node)
+
+
 def _variants_of_statement(statement: nodes.Node) -> list[_Parts]:
-    if isinstance(statement, nodes.Output):
-        return [statement.nodes]
     branches = [getattr(statement, "body", []), *(each.body for each in getattr(statement, "elif_", []))]
     if otherwise := getattr(statement, "else_", []):
         branches.append(otherwise)
@@ -145,17 +158,29 @@ def _bindings(tree: nodes.Template) -> Iterator[tuple[nodes.Node, nodes.Node]]:
                 yield from zip(statement.targets, statement.values, strict=True)
 
 
-def _quoting_filter(value: nodes.Node | None) -> str:
+def _quoted_names(tree: nodes.Template) -> dict[str, str]:
+    """Map each variable that the template sets only once to its quoting filter, or to ""."""
+    counts = Counter(name.name for name in tree.find_all(nodes.Name) if name.ctx != "load")
+    names: dict[str, str] = {}
+    for target, value in _bindings(tree):
+        if isinstance(target, nodes.Name) and counts[target.name] == 1:
+            names[target.name] = _quoting_filter(value, names)
+    return names
+
+
+def _quoting_filter(value: nodes.Node | None, quoted_names: Mapping[str, str]) -> str:
     """Return the name of a filter whose quotes the value would have, or ""."""
     match value:
+        case nodes.Name():
+            return quoted_names.get(value.name, "")
         case nodes.Filter() if value.name in _QUOTING_FILTERS:
             return value.name
         case nodes.Filter() if _mapped_filter(value) in _QUOTING_FILTERS:
             return _mapped_filter(value)
         case nodes.Filter(name="indent" | "trim" | "default" | "d" | "string" | "join"):
-            return _quoting_filter(value.node)
+            return _quoting_filter(value.node, quoted_names)
         case nodes.CondExpr():
-            return _quoting_filter(value.expr1) or _quoting_filter(value.expr2)
+            return _quoting_filter(value.expr1, quoted_names) or _quoting_filter(value.expr2, quoted_names)
         case nodes.Or():
-            return _quoting_filter(value.left) or _quoting_filter(value.right)
+            return _quoting_filter(value.left, quoted_names) or _quoting_filter(value.right, quoted_names)
     return ""

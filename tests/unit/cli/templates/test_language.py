@@ -4,6 +4,7 @@ import re
 
 import click
 import pytest
+import yaml
 
 from tests.support import document
 from tests.unit.cli.templates.rendering import compiled, error_of, render, rendered_by, stored
@@ -46,6 +47,16 @@ from tests.unit.cli.templates.rendering import compiled, error_of, render, rende
         ("{{ ';'.join(HOSTS | from_json) }}", "a b;c"),
         ("{% with p = PORT | int %}/?a={{ p }}{% endwith %}", "/?a=443"),
         ("{% set block %}{{ NAME | shell }};{% endset %}{{ block }}", "'web one';"),
+        ("{{ '<' + PORT + '>' }} {{ X | default('$a') ~ ';' }} {{ ('$A_' ~ PORT) | lower }}", "<443> $a; $a_443"),
+        (
+            "{% set n = namespace(s='') %}{% for i in [1, 2] %}{% set n.s = n.s ~ i ~ ';' %}{% endfor %}{{ n.s }}",
+            "1;2;",
+        ),
+        ("{{ '%-4s' | format(PORT) }}|{{ PORT.rjust(4) }}|{{ PORT | center(5) }}", "443 | 443| 443 "),
+        ("{{ '%(host)s;' % folder('db/') }} {{ '%(a)s;' | format(a=PORT) }}", "db1; 443;"),
+        ("{{ '%s %d' % (SSL | bool, SSL | bool) }} {{ '{}'.format(SSL | bool) }}", "true 1 true"),
+        ("{{ X | default([]) | from_json | tojson }} {{ X | default(none) | from_json | tojson }}", "[] null"),
+        ("{{ X | default(4) == 'auto' }} {{ PORT | int in [80, 443] }}", "false true"),
         # These keep a value escaped.
         ("{{ PASSWORD | safe | trim | indent }} {{ X | default(PASSWORD | safe) }}", 'hunter2"# hunter2"#'),
         ("{{ HOSTS | from_json | map('shell') | join(' ') }} {{ PASSWORD | shell or 'x' }}", "'a b' c 'hunter2\"#'"),
@@ -57,6 +68,8 @@ from tests.unit.cli.templates.rendering import compiled, error_of, render, rende
         ("{% for p in [7] %}/?a={{ loop.index }}&b={{ p }}{% endfor %}", "/?a=1&b=7"),
         ("http://h/?{{ folder('db/') | urlencode }}", "http://h/?host=db1"),
         ("{% if DEBUG | bool %}http://h/?a=1{% else %}{{ DB_HOST }}{% endif %}", "db1"),
+        ("sqlserver://{{ DB_HOST }};user=me@corp", "sqlserver://db1;user=me@corp"),
+        ("{{ 'http://h/?a=1' if DEBUG | bool else DB_HOST }}", "db1"),
         ("http://{{ DB_HOST }}?mail=a@b", "http://db1?mail=a@b"),
         ('{"a": "b\\"", "c": {{ NAME | tojson }}, "d": "{{ NAME }}"}', '{"a": "b\\"", "c": "web one", "d": "web one"}'),
         ("# it's\n{{ NAME | tojson }}\n# it's", "# it's\n\"web one\"\n# it's"),
@@ -108,6 +121,9 @@ def test_result(source, result):
             (f"{{{{ {test} }}}}", "compares a string")
             for test in ("PORT == 443", "1 < PORT", "PORT in [80, 443]", "SSL != true", "SSL is true", "PORTS == []")
         ],
+        *[(f"{{{{ {test} }}}}", "compares a string") for test in ("SSL | bool == 'true'", "PORT | int in ['443']")],
+        ("{{ {'a': 1}.b }}", "not defined"),
+        ("{{ '%s' | format(1, a=2) }}", "only one kind"),
         ("{{ X | default('[]') | length }}", "from_json"),
         ("{{ PORT * 2 }}", "int or float"),
         ("{{ 2 * PORT }}", "int or float"),
@@ -119,6 +135,10 @@ def test_result(source, result):
         *[
             (f"{{{{ {value} }}}}", "Add tojson")
             for value in ("PORTS | from_json", "folder('db/')", "(LIMITS | from_json).disk", "'' ~ (PORTS | from_json)")
+        ],
+        *[
+            (f"{{% set disk = (LIMITS | from_json).disk %}}{{{{ {value} }}}}", "Add tojson")
+            for value in ("disk | lower", "'%s' | format(disk)", "'{}'.format(disk)", "'%s' % [PORT | int]")
         ],
         *[
             (f"{{{{ {value} }}}}", "special character")
@@ -137,6 +157,11 @@ def test_result(source, result):
                 "PASSWORD | tojson | trim('\"')",
                 "(PASSWORD | e)[:-1]",
                 "NAME[:4]",
+                "(NAME ~ '') | replace('one', '')",
+                "'<' + PASSWORD + '>'",
+                "'%(PASSWORD)s' % variables",
+                "PORT.ljust(9, PASSWORD[-1])",
+                "[NAME | tojson] | join ~ ';'",
             )
         ],
         ("{% macro m(x) %}{{ x }}{% endmacro %}{{ m(PASSWORD) }}", "{{ x }} prints a special character"),
@@ -161,6 +186,9 @@ def test_mistake_with_these_values(source, remedy):
                 "http://h/?flag&a={{ A }}",
                 "http://h/?{{ A }}",
                 "{{ BASE }}?a={{ A }}",
+                "{{ BASE }}?flag&a={{ A }}",
+                "{{ 'amqps://' if true else 'amqp://' }}u:{{ A }}@h",
+                "{% for a in A %}{{ '?' if loop.first else '&' }}a={{ a }}{% endfor %}",
                 "/?a={{ A | urlencode ~ B }}",
                 "/?a={{ A | b64encode }}",
                 "/?a={{ A | int if true else B }}",
@@ -170,6 +198,7 @@ def test_mistake_with_these_values(source, remedy):
         ('a = "{{ A | tojson }}"', "Remove those"),
         ("a = 'x {{ A | shell | trim }} y'", "Remove those"),
         ('a "{{ A | nginx if true else 1 }}";', "Remove those"),
+        ('{% set a = A | tojson %}a = "{{ a }}"', "Remove those"),
         ("{{ A | to_json }}", "Write tojson"),
         ("{{ A | to_nice_json }}", "Write tojson(2)"),
         ("{{ A | map('quote') }}", "Write shell"),
@@ -248,6 +277,20 @@ def test_a_name_that_is_a_key_and_a_folder_fails_only_where_both_are_read():
     settings = {"a/b": "1", "a/b/c": "2"}
     assert render("{{ folder('a/b/').c }} {{ A_B }}", settings) == "2 1"
     assert "'a/b', which is both" in error_of("{{ folder('a/') | tojson }}", settings)
+
+
+def test_a_key_may_have_the_name_of_a_method():
+    settings = {"site/update": "false", "site/items": "3"}
+    site = "{% set site = folder('site/') %}"
+    assert render(site + "{{ site.items }} {{ site.copy is defined }} {{ site.keys() | first }}", settings) == (
+        "3 false items"
+    )
+    assert "X | bool" in error_of(site + "{% if site.update %}{% endif %}", settings)
+
+
+def test_yaml_reads_a_float_with_an_exponent_as_a_number():
+    source = "- {{ A | float }}\n- {{ [A | float, 1e20, 1.5e-9, '1e5', true] | tojson }}"
+    assert yaml.safe_load(render(source, {"a": "0.00001"})) == [0.00001, [0.00001, 1e20, 1.5e-9, "1e5", True]]
 
 
 def table_rows(heading):
