@@ -110,9 +110,13 @@ def _parents(firsts: list[Section], sections: list[Section]) -> dict[Section, Se
 def _longest_copies(sections: list[Section]) -> Iterator[Section]:
     """Yield the lines after each ``start``: one section, or else those around the damaged lines."""
     copies = defaultdict(list)
-    undamaged_ends = {section.end for section in sections if not section.follows_damage}
+    undamaged = [section for section in sections if not section.follows_damage]
+    after_damage = {int(section.end, 16) for section in sections if section.follows_damage}
+    whole_lines = {section.end for section in undamaged}
+    for section in undamaged if after_damage else ():
+        whole_lines.update(f"{number:08x}" for number in after_damage.intersection(section.checksums))
     for section in sections:
-        if not (section.follows_damage and section.end in undamaged_ends):
+        if not (section.follows_damage and section.end in whole_lines):
             copies[section.head].append(section)
     for found in copies.values():
         # 0.22 writes no ``start`` after a restore, so its newest copy may be shorter.

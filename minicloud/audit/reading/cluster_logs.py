@@ -176,13 +176,25 @@ class ClusterLog:
         by_node = defaultdict(list)
         for section in self.sections:
             by_node[section.node].append(section)
+        # The last line of each of these revisions is in no node's files.
+        ends = {section.end for section in self.sections}
+        lost = {
+            _revision_of_start(section)
+            for section in self.sections
+            if section.follows_missing_file and section.previous not in ends
+        }
+        continued = {section.previous for section in self.sections}
         for sections in by_node.values():
-            # The last line of each of these revisions is in a file that we lack.
+            # The last line of each of these is in a file that this node lacks.
             unfinished = {section.revision_before for section in sections if section.follows_missing_file}
             reached = 0
             for section in sorted((each for each in sections if each.ranges), key=lambda each: each.ranges[0].low):
-                yield from _covers_of(section, reached, unfinished)
+                yield from _covers_of(section, reached, unfinished if section.end in continued else unfinished | lost)
                 reached = max(reached, *(part.high for part in section.ranges))
+
+
+def _revision_of_start(section: Section) -> int | None:
+    return None if section.start is None else section.start.revision
 
 
 def _covers_of(section: Section, reached: int, unfinished: set[int | None]) -> Iterator[_Cover]:
@@ -192,12 +204,7 @@ def _covers_of(section: Section, reached: int, unfinished: set[int | None]) -> I
         low, high = part.low, part.high
         if part is section.ranges[0] and section.is_unchained and reached:
             low = min(low, reached + 1)  # 0.22 cannot show that a rotated file is missing.
-        if (
-            part is section.ranges[0]
-            and section.follows_missing_file
-            and section.start
-            and section.start.revision == low
-        ):
+        if part is section.ranges[0] and section.follows_missing_file and _revision_of_start(section) == low:
             low += 1  # The first lines of the cluster's first revision may be in that file.
         if part is section.ranges[-1] and (section.precedes_damage or high in unfinished):
             high -= 1

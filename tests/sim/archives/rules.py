@@ -62,8 +62,8 @@ class _Changes:
         self._reply = reply
         contents = {text for files in world.archive.values() for name, text in files.items() if "changes" in name}
         self._lines = [line for content in contents for _, line in _lines(content)]
-        found = set(map(_identity, self._lines))
-        self.archived = [each for each in world.changes if found >= _lines_of(each)]
+        self._found = set(map(_identity, self._lines))
+        self.archived = [each for each in world.changes if self._found >= _lines_of(each)]
         self._has_revision_twice = len({each.revision for each in self.archived}) < len(self.archived)
 
     def check(self) -> None:
@@ -76,7 +76,9 @@ class _Changes:
                 lines = {line for line in _lines_of(change) if line[2].startswith(FOLDER)}
                 reply.require(set(listed) >= lines, "an archived change is listed", change)
             elif self._is_shown_to_be_lost(change):
-                holes = [hole for hole in reply.holes if change.revision in hole.revisions]
+                # If only the last lines of a revision are lost, the period that begins with its first lines has them.
+                time = time_text(change.clock_ms)
+                holes = [hole for hole in reply.holes if change.revision in hole.revisions or hole.since == time]
                 reply.require(holes, "a lost change is reported", change)
                 if not world.has_wrong_clocks:  # "A wrong clock"
                     reply.require(
@@ -92,6 +94,9 @@ class _Changes:
         self._check_token()
 
     def _is_shown_to_be_lost(self, change: Change) -> bool:
+        is_named = any(line["action"] == "start" and line["revision"] == change.revision for line in self._lines)
+        if self._found & _lines_of(change) and not is_named:
+            return False  # "The end of a revision"
         if self._world.era:  # "A restore of all nodes"
             has_later = any(each.era == change.era and each.revision > change.revision for each in self.archived)
             return change.era == self._world.era and has_later and self._shows_each_restore()
@@ -136,7 +141,7 @@ class _Reads:
         self._files = world.archive[machine.name]
         contents = [content for name, content in self._files.items() if name.startswith("access")]
         texts = {text for content in contents for text, _ in _lines(content)}
-        self._has_damage = any(len(list(_lines(content))) < len(content.splitlines()) for content in contents)
+        self._has_damage = _has_damage_without_a_whole_copy(contents)
         self._archived = [each for each in machine.accesses if each.text in texts]
         self._checksums = {checksum(each.text) for each in self._archived}
         self._gaps = [each for each in self._archived if each.action == "gap"]
@@ -167,7 +172,8 @@ class _Reads:
 
     def _check_lost(self, before: Access | None, lost: list[Access], after: Access | None) -> None:
         """``before`` and ``after`` are the archived lines around the lost ones, in the real order."""
-        is_damaged = any(each.text in self._world.damaged_lines for each in lost)
+        is_continued = before and after and after.fields.get("previous") == checksum(before.text)
+        is_damaged = not is_continued and any(each.text in self._world.damaged_lines for each in lost)
         for read in _reads_among(lost):
             if not self._world.was_member(self._name, read.real_ms):
                 continue  # "After a removal"
@@ -235,6 +241,12 @@ class _Reads:
         )
         has_unclear_members = self._reply.holes or self._world.era
         return not (has_run_on or has_unclear_members or self._gaps or self._has_damage or self._world.has_wrong_clocks)
+
+
+def _has_damage_without_a_whole_copy(contents: list[bytes]) -> bool:
+    files = [({text for text, _ in _lines(content)}, len(content.splitlines())) for content in contents]
+    whole = [texts for texts, count in files if len(texts) == count]
+    return any(len(texts) < count and not (texts and any(texts < each for each in whole)) for texts, count in files)
 
 
 def _reads_among(accesses: list[Access]) -> list[Access]:

@@ -287,3 +287,124 @@ def test_a_directory_with_nothing_but_a_checksum_lacks_all_reads(archive, ask):
     node = NodeFiles(archive / "n1", "n1")
     (node.folder / "last-access").write_text('{"checksum":"0123abcd"}\n')
     assert "n1 lacks all reads" in ask()["missing"][0]
+
+
+@pytest.mark.parametrize("number", [0, 1])
+def test_a_damaged_backup_of_a_file_that_has_grown_since_is_no_alarm(node, ask, number):
+    for minute in (5, 6):
+        node.access(minute, "bob", key=KEY)
+    lines = node.file("access").read_bytes().splitlines(keepends=True)
+    lines[number] = b"damaged\n"
+    (node.folder / "access.jsonl.1").write_bytes(b"".join(lines))
+    node.access(7, "bob", key=KEY)
+    assert ask()["missing"] == []
+
+
+def test_a_stop_excuses_no_missing_file_after_it(node, ask):
+    node.stop(5)
+    node.rotate("access")
+    node.run(6)
+    node.rotate("access").unlink()
+    node.run(20)
+    assert ask()["missing"] == lacks(5, 20)
+
+
+def test_a_stop_excuses_no_damaged_line_after_it(node, ask):
+    node.stop(5)
+    with node.file("access").open("ab") as file:
+        file.write(b"damaged\n")
+    node.replace()
+    node.run(20)
+    assert ask()["missing"] == lacks(5, 20)
+
+
+def test_a_loss_lasts_until_the_replacement_even_if_the_successor_was_restored(cluster, node, ask):
+    image = node.image()
+    node.access(5, "bob", key=KEY)
+    node.put_back(image)
+    node.run(19, folder="successor")
+    cluster.change(20, "(cluster)", "member_change", member="n3", new_folder=True, old_folder="c1-n3")
+    assert ask()["missing"] == lacks(5, 20)
+
+
+def test_another_directory_can_lie_between_an_image_and_its_restore(node, ask):
+    image = node.image()
+    node.replace()
+    node.run(10)
+    node.access(15, "bob", key=KEY)
+    node.put_back(image)
+    node.run(20)
+    assert ask()["missing"] == lacks(0, 10) + lacks(15, 20)
+
+
+def test_a_replaced_directory_that_has_run_after_a_stop_lacks_reads_despite_its_clock(cluster, node, ask):
+    node.stop(DAY)
+    node.access(DAY + 1, "bob", key=KEY)
+    replace(cluster, node, 20)
+    assert ask(since=10, until=11)["missing"]
+
+
+def test_a_gap_whose_clock_went_back_is_missing(node, ask):
+    node.write("access", {"time": at(5), "by": "(node)", "action": "gap", "from": at(50), "to": at(5)})
+    assert ask(since=10, until=11)["missing"] == lacks(5, 50)
+
+
+def test_a_recovery_ends_the_newest_directory_of_a_node(cluster, node, ask):
+    node.stop(2)
+    replace(cluster, node, 10)
+    node.access(15, "bob", key=KEY)
+    recover(cluster, node, 20)
+    assert lost(ask()) == lacks(15, 20)
+
+
+def test_a_clock_that_was_ahead_gives_the_time_since_the_last_start_that_can_be_right(cluster, node, ask):
+    node.run(5)
+    node.run(DAY)
+    replace(cluster, node, 20)
+    node.access(DAY + 9, "bob", key=KEY)
+    assert ask()["missing"] == lacks(5, 20)
+
+
+def test_a_stop_after_the_removal_gives_a_note(cluster, node, ask):
+    node.write("changes", {"revision": 99, "time": at(11), "by": "ann", "action": "put", "key": KEY})
+    remove(cluster, 10)
+    node.stop(11)
+    assert has_note(ask(), f"n3 stopped at {at(11)}")
+
+
+def test_the_lines_of_an_older_directory_of_0_23_do_not_count_for_the_next_one(archive, ask):
+    cluster = ClusterFiles(archive)
+    cluster.up.pop().stop(5)
+    for minute in (10, 20):
+        cluster.change(minute, "(cluster)", "member_change", member="n3", new_folder=True)
+    assert ask()["missing"] == lacks(10, 20)
+
+
+def test_a_stop_of_an_earlier_membership_does_not_explain_a_later_time(cluster, node, ask):
+    remove(cluster, 2)
+    node.stop(3)
+    cluster.change(5, "ann", "member_add", member="n3")
+    node.access(DAY, "bob", key=KEY)
+    remove(cluster, 20)
+    assert ask(since=10, until=11)["missing"]
+
+
+def test_a_restore_follows_its_image_even_if_its_clock_is_behind(node, ask):
+    image = node.image()
+    node.run(2)
+    node.access(5, "bob", key=KEY)
+    node.stop(6)
+    node.put_back(image)
+    node.run(-100)
+    assert ask()["missing"] == []
+
+
+def test_an_emptied_file_stays_missing_although_the_next_clock_is_behind(cluster, node, ask):
+    node.stop(5)
+    replace(cluster, node, 20)
+    node.stop(25)
+    node.file("access").write_bytes(b"")
+    node.replace()
+    node.run(10, folder="third")
+    node.gap(11, 1, cluster.revision)
+    assert ask(since=22, until=23)["missing"]
