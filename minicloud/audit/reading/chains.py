@@ -51,19 +51,18 @@ def chains_of(sections: list[Section], began: Callable[[Section], str]) -> list[
     successors = _successors(longest)
     continuing = set(successors.values())
     chains = []
-    chain_with: dict[Section, Chain] = {}
+    linked: set[Section] = set()
     for first in sorted(longest, key=continuing.__contains__):  # Repeated changes can form a circle.
         chain, section = Chain([]), first
-        while section not in chain_with:
+        while section not in linked:
             chain.sections.append(section)
-            chain_with[section] = chain
+            linked.add(section)
             section = successors.get(section, section)
         if chain.sections:
             chains.append(chain)
-    parents = _parents([chain.first for chain in chains], longest)
+    restored = _restored([chain.first for chain in chains], longest)
     for chain in chains:
-        chain.is_restored = chain.first in parents
-        chain.began = max(began(chain.first), began(chain_with[parents.get(chain.first, chain.first)].first))
+        chain.is_restored, chain.began = chain.first in restored, began(chain.first)
     return sorted(chains, key=lambda chain: (chain.began, chain.is_restored))
 
 
@@ -88,8 +87,8 @@ def _successors(sections: list[Section]) -> dict[Section, Section]:
     return successors
 
 
-def _parents(firsts: list[Section], sections: list[Section]) -> dict[Section, Section]:
-    """Return the section that has the line before each of ``firsts``, if there is one.
+def _restored(firsts: list[Section], sections: list[Section]) -> set[Section]:
+    """Return those of ``firsts`` that go on from a line in one of ``sections``.
 
     The image of a running node ends in the middle of a section. Among millions of lines, a checksum
     can match by chance, so such a section must be the older one.
@@ -98,13 +97,13 @@ def _parents(firsts: list[Section], sections: list[Section]) -> dict[Section, Se
     for first in firsts:
         following[first.previous].append(first)
     wanted = {number for number in map(checksum_number, following) if number is not None}
-    parents = {}
+    restored: set[Section] = set()
     for section in sections if wanted else ():
         found = list(following.get(section.end, []))
         for number in wanted.intersection(section.checksums):
             found += [first for first in following[f"{number:08x}"] if first.began >= section.began]
-        parents |= {first: section for first in found if first is not section}
-    return parents
+        restored.update(first for first in found if first is not section)
+    return restored
 
 
 def _longest_copies(sections: list[Section]) -> Iterator[Section]:
@@ -134,7 +133,8 @@ def in_order(chains: list[Chain]) -> list[Section]:
     if two chains overlap in time, a clock was wrong, and says nothing about that.
     """
     by_time = [section for _, section in heapq.merge(*map(_with_times, chains), key=itemgetter(0))]
-    if all(new.previous == old.end or old.ended <= new.began for old, new in pairwise(by_time)):
+    links = {link for chain in chains for link in pairwise(chain.sections)}
+    if all((old, new) in links or old.ended <= new.began for old, new in pairwise(by_time)):
         return by_time
     return [section for chain in chains for section in chain.sections]
 

@@ -16,7 +16,9 @@ from tests.sim.violation import Violation
 _WHEN = r"(?:between (?P<since>\S+) and |before |after (?P<after>\S+)|at an unknown time)(?P<until>\S*)\."
 _LOST_READS = re.compile(rf"(?P<node>\w+) lacks reads {_WHEN}")
 _LOST_CHANGES = re.compile(rf"No node has the changes of the revisions? (?P<first>\d+)(?: to (?P<last>\d+))?, {_WHEN}")
-_NO_FILES = re.compile(r"There are no files of the member (\w+)\.|.*?(\w+) lacks all reads: .*")
+_NO_FILES = re.compile(
+    r"There are no files of the member (\w+)\.|.*?(\w+) lacks all reads: .*|.*\W(\w+)\Waccess\S* is damaged: .*"
+)
 
 
 class Loss(NamedTuple):
@@ -34,7 +36,7 @@ class Loss(NamedTuple):
 
 def _loss(sentence: str) -> Loss:
     if found := _NO_FILES.fullmatch(sentence):
-        return Loss(sentence, found[1] or found[2])
+        return Loss(sentence, found[1] or found[2] or found[3])
     if not (found := _LOST_READS.fullmatch(sentence) or _LOST_CHANGES.fullmatch(sentence)):
         return Loss(sentence)
     parts = found.groupdict()

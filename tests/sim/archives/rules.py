@@ -71,11 +71,12 @@ class _Changes:
         listed = list(map(_identity, reply.changes))
         real = {line for change in world.changes for line in _lines_of(change)}
         reply.require(len(set(listed)) == len(listed) and real >= set(listed), "each change is listed once", listed)
+        has_unreadable_file = any(not loss.node and not loss.revisions for loss in reply.losses)
         for change in world.changes:
             if change in self.archived:
                 lines = {line for line in _lines_of(change) if line[2].startswith(FOLDER)}
                 reply.require(set(listed) >= lines, "an archived change is listed", change)
-            elif self._is_shown_to_be_lost(change):
+            elif self._is_shown_to_be_lost(change) and not has_unreadable_file:
                 # If only the last lines of a revision are lost, the period that begins with its first lines has them.
                 time = time_text(change.clock_ms)
                 holes = [hole for hole in reply.holes if change.revision in hole.revisions or hole.since == time]

@@ -389,16 +389,6 @@ def test_a_stop_of_an_earlier_membership_does_not_explain_a_later_time(cluster, 
     assert ask(since=10, until=11)["missing"]
 
 
-def test_a_restore_follows_its_image_even_if_its_clock_is_behind(node, ask):
-    image = node.image()
-    node.run(2)
-    node.access(5, "bob", key=KEY)
-    node.stop(6)
-    node.put_back(image)
-    node.run(-100)
-    assert ask()["missing"] == []
-
-
 def test_an_emptied_file_stays_missing_although_the_next_clock_is_behind(cluster, node, ask):
     node.stop(5)
     replace(cluster, node, 20)
