@@ -89,6 +89,9 @@ def test_only_prune_deletes_the_keys_of_a_removed_file(cloudctl, world):
         (("settings", "--prefix", "p/", "--format", "yaml"), "the same extension"),
         (("settings/shop.yaml", "--prefix", "p/", "--prune"), "--prune needs a directory"),
         (("settings/shop.yaml", "--no-prefix"), "--no-prefix needs a directory"),
+        (("-", "--prefix", "p/", "--prune"), "--prune needs a directory"),
+        (("setings", "--prefix", "p/", "--prune"), "cannot read 'setings'"),
+        (("setings", "--no-prefix"), "cannot read 'setings'"),
     ],
 )
 def test_usage_errors(cloudctl, words, message):
