@@ -230,9 +230,10 @@ def test_a_watch_that_fails_ends_the_command_although_another_one_is_busy(runs_f
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (("a/", "b/"), "several prefixes need --batch and a command"),
+        (("a/", "b/"), "several prefixes need --batch and a command\n"),
         (("a/", "b/", "--", sys.executable), "several prefixes need --batch and a command"),
         (("a/", "--batch", "echo", "hi"), "put -- before it: -- echo hi"),
+        (("a/", "b/", "--batch", "ls", "c/"), "put -- before it: -- ls c/"),
         (("a/", "b/", "--batch", "--from", "7.2", "--", sys.executable), "--from takes a revision"),
     ],
 )
