@@ -110,6 +110,12 @@ def test_every_command_works_or_has_a_form_for_powershell(guide: str) -> None:
         assert is_warned, "curl is an alias for another command"
 
 
+def test_the_pipeline_reads_its_plans_from_the_environment() -> None:
+    """In PowerShell, ``$NAME`` is not an environment variable, and would be empty."""
+    (block,) = (each for each in document.blocks("docs/environments.md") if each.language == "powershell")
+    assert re.findall(r"--if-plan (\S+)", block.text) == ["$env:STAGING_PLAN", "$env:PRODUCTION_PLAN"]
+
+
 STAND_INS = """
 $ErrorActionPreference = "Stop"
 function Start-Sleep {}
