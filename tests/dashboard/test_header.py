@@ -33,7 +33,7 @@ async def test_long_names_fit_into_one_line_at_1200_pixels(browser: Browser, nod
     height, right = await page.evaluate(
         """(() => {
             document.getElementById("served-node").textContent = "kv-1.frankfurt.example.org";
-            document.getElementById("verdict-title").textContent = "Data directory unreachable";
+            document.getElementById("verdict-title").textContent = "Data unreachable";
             document.getElementById("token-state").textContent = "set for this tab";
             document.getElementById("polling").hidden = false;
             return [document.querySelector(".top").offsetHeight, document.getElementById("to-docs").getBoundingClientRect().right];
@@ -54,7 +54,7 @@ async def test_a_phone_has_two_rows_even_with_long_names(browser: Browser, nodes
                 for (const id of ["served-node", "live-text", "token-state"]) {{
                     document.getElementById(id).textContent = "a text that is much too long";
                 }}
-                document.getElementById("verdict-title").textContent = "Data directory unreachable";
+                document.getElementById("verdict-title").textContent = "Data unreachable";
                 document.getElementById("live").dataset.state = "{state}";
                 document.getElementById("polling").hidden = false;
                 return [document.querySelector(".top").offsetHeight, document.documentElement.scrollWidth];

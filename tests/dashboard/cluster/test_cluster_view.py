@@ -86,7 +86,7 @@ async def test_a_card_shows_role_health_and_lag_and_the_details_on_demand(browse
     card = "document.querySelectorAll('.node')[1]"
     await page.until(f"{card}.innerText.includes('1,200')")
     shown = (await page.evaluate(f"{card}.innerText")).split()
-    resources = ["Memory", DASH, "Data", "folder", DASH, "Disk", "free", DASH]
+    resources = ["Memory", DASH, "Data", "directory", DASH, "Disk", "free", DASH]
     assert shown == ["node2", "Follower", "Reachable", "Lag", "1,200", *resources, "Details"]
     await page.click_on(f"{card}.querySelector('summary')")
     opened = await page.evaluate(f"{card}.innerText")
