@@ -12,7 +12,7 @@ from minicloud.client import TwistedClient
 from tests.support.document import examples
 from tests.unit.cli.commands.rollout_records import CONFIRMED, FAILED, Records, records_in_new_cluster
 from tests.unit.cli.in_process import SERVER
-from tests.unit.cli.real_routes import token_file
+from tests.unit.cli.real_routes import ADMIN_TOKEN, simulated_cluster, token_file
 
 pytestmark = pytest.mark.medium
 
@@ -159,6 +159,25 @@ def test_a_prefix_that_the_token_may_not_read_is_named(records, cloudctl, tmp_pa
     done = cloudctl("rollout", "shop", "--token-file", token)
     assert re.findall(r"may not read the changes under (\S+)\.", done.err) == sorted({*BOTH} - {*readable})
     assert (done.status, "shop/pool" in done.err, "password" in done.err) == (4, bool(readable), False)
+
+
+def test_without_a_token_the_list_asks_for_one(network, monkeypatch, cloudctl) -> None:
+    simulated_cluster(network, monkeypatch, with_tokens=True, auth_reads=False)
+    fail(Records(network, network.client(SERVER, token=ADMIN_TOKEN)))
+    monkeypatch.delenv("AUTH_TOKEN")
+    done = cloudctl("rollout", "shop")
+    assert (done.status, "This token" in done.err) == (4, False)
+    assert re.search(r"To see the changes under shop/, .* --token-file FILE", done.err)
+
+
+def test_a_key_that_has_expired_is_marked_and_can_be_restored(records, network, cloudctl) -> None:
+    network.result(records.kv.put("shop/pool", "6", ttl=1))
+    network.advance(3)
+    fail(records)
+    done = cloudctl("rollout", "shop")
+    assert "shop/pool set to expire" in done.err
+    (undo,) = commands_in(done.err)
+    assert (cloudctl(*undo, "--yes").status, value_of(records, "shop/pool")) == (0, b"5")
 
 
 def test_names_and_notes_cannot_control_the_terminal(records, cloudctl) -> None:
