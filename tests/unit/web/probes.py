@@ -146,11 +146,11 @@ def probes_of(route, of_first_case=False):
 
 
 def _values_to_try(option, case):
-    """A string may name a key that the case does not name, or may be compared with a value."""
+    """A string may name a key that the case does not name, be compared with a value, or pick a field of ``DOCUMENT``."""
     if isinstance(option, BodyField) and option.values_in(case):
         return option.likely_values([])  # A body has many keys, and each of them is in a case anyway.
     known = option.values_in(case) or values_in_cases(option)
-    return [*known[:1], *option.likely_values(["@n", VALUE.decode()])]
+    return [*known[:1], *option.likely_values(["@n", VALUE.decode(), "host"])]
 
 
 def _has_valid_query(route, probe):
