@@ -41,6 +41,8 @@ ON_LINUX_SERVERS = {
     "systemd-wipe",
     "nginx",
     "nginx-reload",
+    "reload-haproxy",
+    "reload-nginx",
     "update-nginx.sh",
 }
 """The marks of blocks that do not run on the reader's computer."""
