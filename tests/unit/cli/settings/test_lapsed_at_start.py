@@ -117,3 +117,16 @@ def test_a_rollout_starts_with_whole_settings_that_have_the_key(shop: Shop, othe
     revision = shop.put("shop/limit", "50")
     source.accept(shop.network.result(source.reader.read()), revision)
     assert shop.source_of_rollout().cached() == first, "the cache gets what has passed meanwhile"
+
+
+def test_a_rollout_keeps_a_key_whose_delete_was_undone(shop: Shop) -> None:
+    source = shop.source_of_rollout()
+    source.save(shop.network.result(source.at_start()))
+    shop.network.result(shop.kv.delete("shop/limit"))
+    revision = shop.put("shop/limit", "50")
+    source.accept(shop.network.result(source.reader.read()), revision)
+
+    revision = shop.put("shop/db", "untried")
+    source.accept(shop.network.result(source.reader.read()), revision)
+    shop.put("shop/limit", "0", ttl="1h")
+    assert shop.network.result(shop.source_of_rollout().at_start()).variables == {"LIMIT": "50", "DB": "old"}

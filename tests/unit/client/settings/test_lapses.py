@@ -136,6 +136,21 @@ def test_a_start_does_not_keep_a_cached_key_that_was_deleted_meanwhile(program, 
     assert (live.current.password, live.error) == ("", None)
 
 
+@pytest.mark.medium
+def test_a_start_keeps_a_key_that_was_created_again_during_an_outage(network, program, cache) -> None:
+    live = program.start(cache=cache)
+    program.lose_cluster()
+    network.servers["127.0.0.1:9002"] = program.node
+    writer = network.client("127.0.0.1:9002")
+    network.result(writer.delete("a/password"))
+    network.result(writer.put("a/password", "old"))
+    program.regain_cluster()
+    network.result(live.sync())
+    network.result(live.close())
+    program.write({"a/password": "brief"}, ttl="1h")
+    assert program.start(cache=cache).current.password == "old"
+
+
 @dataclass
 class NewerShop:
     port: int
