@@ -113,7 +113,10 @@ class LostReads:
         """Without ids, only times tell. A successor writes accesses before the cluster takes it."""
         successors = [each.first for each in self._node.incarnations[1:] if each.changes[0].began >= member.until]
         until = min([member.until, *successors])
-        return [each for each in self._ordered if each.began < until and not (end.directory_id and each.directory_id)]
+        earlier = [each for each in self._ordered if each.began < until]
+        if not end.directory_id:
+            return earlier
+        return [each for each in earlier if not (each.directory_id or each.follows_damage)]  # Damage can hide an id.
 
     def _has_run_on(self, own: list[Section], member: Membership, end: DirectoryEnd) -> bool:
         """Return whether a directory's lines are later than its end because it was still in use.

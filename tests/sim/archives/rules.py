@@ -174,10 +174,10 @@ class _Reads:
     def _check_lost(self, before: Access | None, lost: list[Access], after: Access | None) -> None:
         """``before`` and ``after`` are the archived lines around the lost ones, in the real order."""
         is_continued = before and after and after.fields.get("previous") == checksum(before.text)
-        is_damaged = not is_continued and any(each.text in self._world.damaged_lines for each in lost)
         for read in _reads_among(lost):
             if not self._world.was_member(self._name, read.real_ms):
                 continue  # "After a removal"
+            is_damaged = self._has_damage and read.text in self._world.damaged_lines and not is_continued
             if not (is_damaged or self._is_shown_to_be_lost(before, read, after)):
                 continue
             subject = f"{self._name} has served {read.fields['by']} at {time_text(read.real_ms)}"
@@ -201,6 +201,8 @@ class _Reads:
             return False  # "A run without a trace"
         if after is None:
             return has_ended  # "After the last copy"
+        if after.clock_ms < before.clock_ms and not has_ended:
+            return False  # "A wrong clock"
         return previous != checksum(before.text)  # "A restore to the last copy"
 
     def _has_gap_for(self, read: Access) -> bool:
@@ -215,8 +217,12 @@ class _Reads:
     def _is_proved_complete(self) -> bool:
         """Return whether each line was copied, and each directory that has ended was stopped or continued."""
         lines = self._accesses
-        while lines and lines[-1] not in self._archived and not self._ends and not self._lacks_newest_line():
-            lines = lines[:-1]
+        if not self._ends:
+            lines = [
+                each
+                for each in lines
+                if each in self._archived or each.real_ms < self._world.last_copy_ms.get(self._name, 0)
+            ]
         if not lines or lines != self._archived or self._gaps or self._has_damage:
             return False
         if lines[-1].action != "stop" and any(each.ended_directory == lines[-1].directory_id for each in self._ends):

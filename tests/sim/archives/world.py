@@ -54,6 +54,7 @@ class World:
         self.archive: dict[str, dict[str, bytes]] = {machine.name: {} for machine in self.machines}
         self.copies: list[tuple[str, dict[str, bytes]]] = []
         """Each copy's node, and the files that it has found."""
+        self.last_copy_ms: dict[str, int] = {}
         self.entries: list[Entry] = []
         self.changes: list[Change] = []
         """These include the changes that a restore has undone."""
@@ -286,6 +287,7 @@ class World:
 
     def copy(self, machine: Machine) -> None:
         """Do what ``copy-audit-log.sh`` does: keep each file that is replaced."""
+        self.last_copy_ms[machine.name] = self.real_ms
         wanted = [name for name in machine.files.list("") if ".jsonl" in name]
         self.copies.append((machine.name, {name: machine.files.content(name) for name in wanted}))
         if self._copies_last_access and machine.files.has("last-access"):
