@@ -101,6 +101,7 @@ def test_every_class_that_a_client_returns_is_exported():
     assert returned_classes() - exported == set()
 
 
+@pytest.mark.medium
 def test_routes_fields_and_metrics_stay(tmp_path):
     with cluster_of(tmp_path, **NO_ELECTIONS) as cluster:
         assert_kept_or_announced(promised("served.txt"), served(cluster))

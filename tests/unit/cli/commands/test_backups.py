@@ -207,6 +207,7 @@ def test_an_export_is_not_restored(network: Network, cloudctl: Cloudctl, file: P
     assert network.seen == []
 
 
+@pytest.mark.medium
 def test_a_restore_says_what_it_erases_and_whose_backup_it_is_and_asks(
     network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,9 +1,12 @@
 """``diff`` compares folders that do not fit into one page of a listing."""
 
+import pytest
+
 from minicloud.cli import exits
 from minicloud.client.api.keys import MAX_PAGE_ITEMS
 
 
+@pytest.mark.medium
 def test_differences_after_the_first_page_are_found(cloudctl, world):
     for folder in ("old/", "new/"):
         world.fill(f"{folder}{number}" for number in range(MAX_PAGE_ITEMS))

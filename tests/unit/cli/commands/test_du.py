@@ -44,6 +44,7 @@ def test_the_sizes_add_up_to_what_the_limit_counts_and_no_value_is_downloaded(cl
     assert measure(cloudctl, "nothing/") == {"rows": [], "keys": 0, "bytes": 0}
 
 
+@pytest.mark.medium
 def test_a_table_has_the_largest_rows_and_json_has_all(cloudctl, world, monkeypatch):
     monkeypatch.setattr(du, "ROWS_A_WRITE", 10)
     world.fill(f"k{number:02}" for number in range(24))

@@ -92,6 +92,7 @@ def test_a_revoked_token_comes_back_only_on_request(world: RealWorld, cloudctl: 
     assert (done["tokens"], done["history_rules"]) == ({"reader": "restored"}, 1)
 
 
+@pytest.mark.medium
 def test_the_question_lists_the_tokens_that_come_back(
     world: RealWorld, cloudctl: Cloudctl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

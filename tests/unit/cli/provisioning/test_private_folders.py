@@ -25,6 +25,7 @@ def staged() -> list[str]:
     return subprocess.check_output(["git", "ls-files"], text=True).split()
 
 
+@pytest.mark.medium
 def test_our_folders_and_their_copies_ignore_themselves(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:

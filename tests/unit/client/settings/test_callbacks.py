@@ -159,6 +159,7 @@ def test_a_change_counts_as_applied_only_when_its_call_has_returned(network: Net
     assert last["applied_revision"] == last["revision"] > first["revision"]
 
 
+@pytest.mark.medium(but_first=2)
 @pytest.mark.parametrize("on_change", [None, repr], ids=["without on_change", "with on_change"])
 def test_only_a_change_with_an_effect_counts_as_applied(network: Network, program: Program, on_change) -> None:
     program.start("a/", "b/", service="shop", on_change=on_change)

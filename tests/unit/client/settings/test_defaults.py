@@ -153,6 +153,7 @@ def test_a_large_default_is_built_only_a_few_times_and_its_computed_fields_still
     assert len(built) < 40
 
 
+@pytest.mark.medium(but_first=2)
 @pytest.mark.parametrize("distance", range(8))
 @pytest.mark.parametrize("size", [40, 250])
 def test_a_field_that_is_computed_under_a_condition_follows_wherever_it_stands(size: int, distance: int) -> None:

@@ -45,6 +45,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.medium(but_first=2)
 @pytest.mark.parametrize("name", CHANGES)
 def test_a_key_takes_effect_if_its_field_gets_another_value(program: Program, name: str) -> None:
     changes, expected = CHANGES[name]

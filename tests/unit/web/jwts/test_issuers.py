@@ -223,6 +223,7 @@ JWK_CHANGES = st.dictionaries(st.sampled_from(["kty", "kid", "alg", "crv", "x", 
 URLS = st.text("a:/[]@%#?.-0\\ä ").map("https://".__add__)
 
 
+@pytest.mark.medium
 @seed(0)
 @given(
     st.tuples(st.just("/keys"), ANY_BODY | JWK_CHANGES.map(jwks_with))

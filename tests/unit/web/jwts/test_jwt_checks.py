@@ -176,6 +176,7 @@ def test_a_jwt_ends_when_its_key_is_withdrawn(world, issuer, next_keys):
     assert watcher.connection.closing
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("target", ["/kv/shop/pool", "/rights", "/v1/kv/shop/pool"])
 def test_the_first_jwt_with_a_new_key_waits_for_the_fetch(world, issuer, target):
     world.pass_time(PAUSE_S)
@@ -183,6 +184,7 @@ def test_the_first_jwt_with_a_new_key_waits_for_the_fetch(world, issuer, target)
     assert world.ask("GET", target, bearer(issuer.jwt()), node="follower").code == 200
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("new_key", [("ES256", 0), ("ES384",)], ids=["same algorithm", "another one"])
 def test_the_first_jwt_with_a_new_key_under_the_old_kid_waits_for_the_fetch(world, issuer, new_key):
     old = issuer.jwt()
@@ -231,6 +233,7 @@ def test_the_401_says_why_a_key_is_skipped(world, from_file):
     assert "is unusable: its modulus n has 1024 bits" in refusal(world, issuer.jwt())
 
 
+@pytest.mark.medium
 def test_an_unknown_kid_gets_401_only_from_current_keys(world, issuer):
     unknown = issuer.jwt(signer=key("unknown"))
     issuer.asked.clear()
@@ -244,6 +247,7 @@ def test_an_unknown_kid_gets_401_only_from_current_keys(world, issuer):
     assert (failed.code, "status 500" in failed.json["detail"], read(world, issuer.jwt()).code) == (503, True, 200)
 
 
+@pytest.mark.medium
 def test_an_unknown_kid_waits_only_a_second_for_a_frozen_issuer(world, issuer):
     world.pass_time(PAUSE_S)
     issuer.overrides["/keys"] = (200, None)
@@ -257,6 +261,7 @@ def test_an_unknown_kid_gets_401_if_the_keys_come_from_a_file(world):
     assert ("keys_file" in refusal(world, issuer.jwt(signer=key("unknown"))), issuer.asked) == (True, [])
 
 
+@pytest.mark.medium
 def test_only_jwts_with_a_token_are_remembered_and_only_so_many(world, issuer, monkeypatch):
     monkeypatch.setattr(verifier, "MAX_REMEMBERED", 2)
     remembered = world.servers[world.id_of("follower")].application.access_control.jwts.remembered

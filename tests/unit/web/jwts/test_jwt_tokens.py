@@ -138,6 +138,7 @@ def test_no_secret_proves_such_a_token_even_if_a_backup_has_its_hash(world, issu
     assert world.ask("GET", "/kv/shop/pool", bearer("mc_known")).code == 401
 
 
+@pytest.mark.medium
 def test_a_mail_address_works_wherever_a_name_does(world):
     ann, quoted = new_token(world, MAIL, "follower", ttl="1h"), "ann%2Bkv%40example.com"
     world.put("k", headers=ann)

@@ -75,6 +75,7 @@ def works_on(world, token):
 # Deadlines
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("wrong", ["leader", "follower"])
 @pytest.mark.parametrize("offset_s", [-2 * HOUR_S, -100])
 def test_one_slow_clock_shortens_no_grace_and_no_ttl(world, wrong, offset_s):
@@ -149,6 +150,7 @@ def about(seconds):
     return pytest.approx(seconds, abs=TICK_S + MAX_DATE_LAG_S + 1)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("next_on", ROLES)
 @pytest.mark.parametrize("ahead_s", [YEAR_S, HOUR_S])
 def test_a_last_use_in_the_future_gives_way_to_the_next_use(world, ahead_s, next_on):
@@ -187,6 +189,7 @@ def test_a_slow_clock_that_hears_no_other_moves_no_use_back(world):
     assert (shown_s(world), saved_s(world)) == ([about(used_s)] * 3, about(used_s))
 
 
+@pytest.mark.medium
 def test_slow_clocks_alone_do_not_bring_back_an_earlier_use(world):
     app = new_token(world, "app")
     use(world, app, "leader")
