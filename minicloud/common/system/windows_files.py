@@ -101,7 +101,7 @@ def _own_user() -> str:
     return _identifier_at(user[0])
 
 
-def _identifier_at(address: int) -> str:
+def _identifier_at(address: int | None) -> str:
     text = wintypes.LPWSTR()
     _check(_advapi32.ConvertSidToStringSidW(wintypes.LPVOID(address), ctypes.byref(text)))
     try:

@@ -36,7 +36,7 @@ PROGRAMS = {
 }
 """The Python programs of the guides, by their mark, such as ``cron-job``, or their place."""
 
-(CHANGE_GREETING,) = re.findall(r"After `(kv.*?)` in any program", read(WEB_GUIDE))
+(CHANGE_GREETING,) = re.findall(r"any program runs\s`(kv.*?)`", read(WEB_GUIDE))
 
 
 @pytest.fixture
