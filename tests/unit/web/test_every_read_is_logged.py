@@ -141,7 +141,7 @@ def test_a_response_that_depends_on_a_value_has_a_line(shared_variants, route):
     assert has_differed or route not in SHOW_VALUES
 
 
-class Twins:
+class ClusterPair:
     """Clusters of one node that get the same requests. Each but the first has other values in some keys."""
 
     ALTERED_KEYS = ((), ("app/k",), ("app/n", "app/json", "app/leased", "app/lock", *HIDDEN_KEYS))
@@ -165,9 +165,9 @@ class Twins:
 
 
 @pytest.fixture(scope="module")
-def shared_twins():
+def shared_pairs():
     """Reads have clusters of their own, whose history stays short."""
-    return cache(lambda is_for_reads: Twins())
+    return cache(lambda is_for_reads: ClusterPair())
 
 
 @pytest.mark.parametrize("route", GUARDED + OPEN)
@@ -182,32 +182,32 @@ def test_every_verb_of_consuls_transactions_is_in_a_case():
 
 
 @pytest.mark.parametrize("route", GUARDED + OPEN)
-def test_no_option_makes_a_response_depend_on_a_value_without_a_line(shared_twins, route):
+def test_no_option_makes_a_response_depend_on_a_value_without_a_line(shared_pairs, route):
     """This also finds a part of a value, a comparison with it, and a value in a header or an error."""
     method = route.split()[0]
     probes = probes_of(route)
     # Each write makes the simulator's checks slower, so a route with many probes gets new clusters.
     is_shared = method == "GET" or (len(probes) < 15 and not is_disruptive(route))
-    twins = shared_twins(method == "GET") if is_shared else Twins()
+    pair = shared_pairs(method == "GET") if is_shared else ClusterPair()
     advice = ADVICE_FOR_OPEN if route in OPEN else ADVICE
     has_differed = False
     for probe in probes:
-        response, shown = twins.ask(method, probe)
+        response, shown = pair.ask(method, probe)
         if probe in FURTHER_CASES.get(route, ()):
             assert response.code not in (400, 401, 403, 404), f"{probe} tests nothing: {response}"
         for keys in shown:
             has_differed = True
-            assert twins.has_line_for(keys), f"the response to {probe} depends on the value of {keys[0]}, {advice}"
+            assert pair.has_line_for(keys), f"the response to {probe} depends on the value of {keys[0]}, {advice}"
         if route in OPEN:
             assert b"unnamed" not in response.head + response.body, f"{probe} shows a key, {advice}"
     assert has_differed or route not in SHOW_VALUES
 
 
 @pytest.mark.parametrize("route", sorted(route for route in SHOW_VALUES if route.startswith("GET")))
-def test_no_header_depends_on_a_value(shared_twins, route):
+def test_no_header_depends_on_a_value(shared_pairs, route):
     """A HEAD request gets the same headers as a GET, but no line."""
     for probe in probes_of(route, of_first_case=True):
-        assert not shared_twins(True).ask("HEAD", probe)[1], f"HEAD shows a value to {probe}, without a line"
+        assert not shared_pairs(True).ask("HEAD", probe)[1], f"HEAD shows a value to {probe}, without a line"
 
 
 def without_new_secret(response):
