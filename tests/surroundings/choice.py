@@ -14,6 +14,7 @@ OTHER_GUIDES = {
     "docs/production.md": "Its commands set up the machines of a cluster.",
     "docs/passwords.md": "It needs a cluster from init, three instances and typed input.",
     "docs/environments.md": "It needs a cluster from init, and several services. test_environments.py runs it.",
+    "docs/reloads.md": "It needs nginx or HAProxy, and runs until Ctrl+C. Other tests run both examples.",
     "docs/deployment.md": "Its commands set up the machines of a cluster.",
     "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
     "docs/web-services.md": "Its examples are parts of web services, and send nothing alone. test_python_programs.py runs them.",
