@@ -169,6 +169,11 @@ def real_sections() -> list[dict]:
 
 
 NEWCOMERS_QUERIES = {
+    "node won't start": "operations.md#when-a-node-wont-start",
+    "how do I install it": "installing.md#how-to-install-minicloud",
+    "my service does not pick up the new value": "questions.md#why-doesnt-my-service-pick-up-the-new-value",
+    "config file": "config-files.md#config-files",
+    "webhook": "questions.md#can-i-call-a-webhook-when-a-key-changes",
     "high availability": "concepts.md#high-availability",
     "pagination": "http.md#pagination",
     "revert": "history.md#undo-revert-or-roll-back-a-change",
