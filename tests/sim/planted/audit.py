@@ -10,9 +10,9 @@ from tests.sim.planted.patcher import Patcher, bug
 
 @bug("The audit log saves its position, but does not sync its lines.", needs_all_operations=True)
 def audit_lines_not_synced(patcher: Patcher) -> None:
-    def write(rotated, _size, data):
+    def write(rotated, _size, start, lines):
         file = rotated._files.open_append(rotated.name)
-        file.write(data)
+        file.write(start + lines)
         file.close()
 
     patcher.set(RotatedFile, "_write", write)

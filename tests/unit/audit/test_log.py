@@ -420,3 +420,30 @@ def test_the_starts_of_a_crash_loop_stay_within_the_limit():
         log.write_queued()
         log.close()
     assert 0 < size_of(files, "access") <= 2000
+
+
+@pytest.mark.parametrize("earlier", [[], [1]], ids=["new file", "new process"])
+@pytest.mark.parametrize("syncs", [0, 1])
+def test_a_power_cut_leaves_no_line_without_its_start(earlier, syncs):
+    """A power cut can lose the first sector of a write, and keep a later one."""
+    for seed in range(20):
+        files = MemoryFiles()
+        first = open_log(files, max_bytes=None)
+        write(first, earlier)
+        first.close()
+        log = open_log(files, max_bytes=None)
+        log.write_queued()
+        allowed = iter(range(syncs))
+
+        def lose_power(operation, path, files=files, allowed=allowed):
+            if (operation, path) == ("sync", "changes.jsonl") and next(allowed, None) is None:
+                files.stop()
+                raise MachineStopped(operation)
+
+        files.before_step = lose_power
+        with pytest.raises(MachineStopped):
+            write(log, range(2, 100))
+        files = files.crash(Random(seed))
+        open_log(files, max_bytes=None).write_queued()
+        later = lines_in(files, with_starts=True)[2 * len(earlier) :]
+        assert not later or later[0]["action"] == "start"
