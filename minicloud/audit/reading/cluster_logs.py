@@ -187,6 +187,7 @@ class ClusterLog:
         for sections in by_node.values():
             # The last line of each of these is in a file that this node lacks.
             unfinished = {section.revision_before for section in sections if section.follows_missing_file}
+            unfinished |= _revisions_before_damage(sections)
             reached = 0
             for section in sorted((each for each in sections if each.ranges), key=lambda each: each.ranges[0].low):
                 yield from _covers_of(section, reached, unfinished if section.end in continued else unfinished | lost)
@@ -195,6 +196,18 @@ class ClusterLog:
 
 def _revision_of_start(section: Section) -> int | None:
     return None if section.start is None else section.start.revision
+
+
+def _revisions_before_damage(sections: list[Section]) -> set[int | None]:
+    """A damaged line may be the rest of a revision that began in an earlier file.
+
+    That does no harm if another copy of the file has more lines.
+    """
+    longest: dict[str, int] = {}
+    with_start = [section for section in sections if section.start is not None]
+    for section in with_start:
+        longest[section.head] = max(section.count, longest.get(section.head, 0))
+    return {each.last.revision for each in with_start if each.precedes_damage and each.count == longest[each.head]}
 
 
 def _covers_of(section: Section, reached: int, unfinished: set[int | None]) -> Iterator[_Cover]:

@@ -15,7 +15,7 @@ def test_the_answer_is_true(first):
         assert not (failure := failure_of(seed)), failure
 
 
-@pytest.mark.parametrize("seed", [150, 832, 3965, 629983026582, 653978699016])
+@pytest.mark.parametrize("seed", [150, 832, 3965, 171820186766, 629983026582, 653978699016])
 def test_a_history_that_has_found_a_fault(seed):
     assert not (failure := failure_of(seed)), failure
 
