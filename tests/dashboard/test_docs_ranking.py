@@ -182,7 +182,7 @@ NEWCOMERS_QUERIES = {
     "who changed this": "history.md#who-changed-this-key",
     "audit trail": "audit.md#audit",
     "who has read a password": "audit.md#who-has-read-a-password-and-who-has-changed-it",
-    "an employee left": "security.md#when-a-person-leaves",
+    "an employee left": "leaks.md#when-a-person-leaves",
     "second site": "backups.md#a-standby-in-a-second-site",
     "two of three nodes are dead": "operations.md#lose-a-majority",
     "lost the admin token": "questions.md#i-forgot-or-lost-the-admin-token-what-now",

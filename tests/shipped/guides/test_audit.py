@@ -149,7 +149,7 @@ def table(output, title, *columns):
 @pytest.mark.thorough
 def test_each_question_gets_its_answer(tmp_path):
     of_key, of_people, _ = examples("docs/audit.md")
-    (leaving,) = examples("docs/security.md")
+    (leaving,) = examples("docs/leaks.md")
 
     def has_line(name, stem, text):
         files = (tmp_path / f"prod/{name}/data/audit").glob(f"{stem}*.jsonl")

@@ -1,4 +1,4 @@
-"""Follows "When a person leaves" in ``docs/security.md``, while that person uses all that she knows."""
+"""Follows "When a person leaves" in ``docs/leaks.md``, while that person uses all that she knows."""
 
 import json
 import os
@@ -29,7 +29,7 @@ HOSTS = dict(zip(NAMES, ("10.0.0.1", "10.0.0.2", "10.0.0.3"), strict=True))
 
 
 def steps():
-    section = document.read("docs/security.md").partition("## When a person leaves")[2].partition("\n#")[0]
+    section = document.read("docs/leaks.md").partition("## When a person leaves")[2].partition("\n#")[0]
     return re.split(r"^\d+\. ", section, flags=re.MULTILINE)[1:]
 
 
@@ -44,7 +44,7 @@ def test_the_passwords_are_changed_last():
 
 
 def test_the_steps_after_a_leak_begin_with_the_switch_to_the_shared_token():
-    (number,) = re.findall(r"\(#when-a-person-leaves\), starting at step (\d+)", document.read("docs/security.md"))
+    (number,) = re.findall(r"\(#when-a-person-leaves\), starting at step (\d+)", document.read("docs/leaks.md"))
     assert steps()[int(number) - 1].startswith("Switch to the shared token")
 
 
@@ -154,7 +154,7 @@ def client_with(folder, secret):
 
 
 def example_with(words):
-    examples = document.examples("docs/security.md")
+    examples = document.examples("docs/credentials.md")
     (found,) = (each for each in examples if each.block.mark == "departure" and words in each.block.text)
     return found
 
@@ -217,7 +217,7 @@ def test_the_loop_rotates_every_secret_and_prints_none(tmp_path, admin, shell):
 def test_the_old_key_and_token_cannot_read_the_next_backup(tmp_path, admin):
     admin.put(KEY, "old")
     (set_up,) = (each.text for each in document.blocks("docs/production.md") if "token create backup" in each.text)
-    (verify,) = re.findall(r"`(cloudctl restore [^`]+)`", document.prose("docs/security.md"))
+    (verify,) = re.findall(r"`(cloudctl restore [^`]+)`", document.prose("docs/credentials.md"))
     back_up = f"bash {shlex.quote(str(TOP))}/configs/backup.sh machine/backup-client machine/backup.pub"
     copy = "mkdir machine\ncp -r backup-client backup.pub machine\n"
     run_script(tmp_path, "bash", f"{set_up}{copy}{back_up} earlier.age")

@@ -1,7 +1,7 @@
 """Follows ``docs/passwords.md`` on a cluster from ``init``: through a leak, a total loss and a rebuild.
 
 The backups are those of ``docs/production.md``, with the real ``age``. The leak is that of
-``docs/security.md``, and the rebuild that of ``docs/backups.md``.
+``docs/leaks.md``, and the rebuild that of ``docs/backups.md``.
 """
 
 import json
@@ -71,7 +71,7 @@ class Administrator(ExampleRunner):
     """The administrator at a terminal. Each machine of the service is a folder."""
 
     def __init__(self, terminal: Terminal) -> None:
-        super().__init__([*document.examples(GUIDE), example_with("docs/security.md", "cloudctl forget")])
+        super().__init__([*document.examples(GUIDE), example_with("docs/leaks.md", "cloudctl forget")])
         self.terminal = terminal
         self.folder = terminal.folder
         terminal.paste('export MINICLOUD_CLIENT="$PWD/prod/client"')

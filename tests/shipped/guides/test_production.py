@@ -73,7 +73,7 @@ def replace_tokens(operator: ProductionOperator) -> None:
     operator.run(rotate.replace("24h", "1s") + "\nsleep 1")
     operator.applications.check("new-token")
 
-    section = document.prose("docs/security.md").partition("# Rotate the shared token or the cluster secret\n")[2]
+    section = document.prose("docs/credentials.md").partition("# Rotate the shared token or the cluster secret\n")[2]
     make_token = re.findall(r"`(python [^`]+)`", section)[0]
     copy = "\n".join(f"cp prod/{name}/token {host}" for name, host in FIRST_MACHINES.items())
     operator.run(f"{make_token} > new-token\ncp prod/client/token old-token")
