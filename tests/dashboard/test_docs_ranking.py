@@ -193,6 +193,13 @@ NEWCOMERS_QUERIES = {
     "go client": "questions.md#how-do-i-use-it-from-javascript-go-or-java",
     "temporary setting": "questions.md#how-do-i-override-a-setting-for-an-hour",
     "maximum key size": "questions.md#what-is-the-maximum-size-of-a-key-or-a-value",
+    "change password": "passwords.md#change-or-rotate-a-password",
+    "delete a key": "questions.md#how-do-i-set-a-value-list-keys-or-delete-a-key",
+    "monorepo": "environments.md#several-services-and-environments",
+    "connection refused": "operations.md#when-the-connection-is-refused",
+    "how many nodes do I need": "questions.md#how-many-nodes-do-i-need",
+    "read only user": "security.md#read-only-access",
+    "token leaked": "leaks.md#after-a-leak",
 }
 
 
