@@ -17,7 +17,7 @@ from attrs import define, field
 from minicloud.kv import commands
 from minicloud.kv.history import undo
 from minicloud.kv.history.plans import EditPlan
-from minicloud.kv.history.revision_keys import keys_of_revisions, under_prefix
+from minicloud.kv.history.revision_keys import keys_of_revisions, keys_under_prefix
 from minicloud.kv.history.versions import Version
 from minicloud.kv.store import Store
 from tests.sim.violation import Violation
@@ -310,7 +310,7 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
 
 def _check_revisions_under(store: Store, model: Model, revisions: set[int], prefix: str) -> None:
     asked = {"revisions": revisions, "prefix": prefix}
-    found = finish(under_prefix(store, finish(keys_of_revisions(store, revisions)), prefix))
+    found = finish(keys_under_prefix(store, revisions, prefix))
     plan = finish(undo.undo_revisions(store, found))
     true = true_undo(model, store.applied_index, **asked)
     _check_plan(plan, true, asked)

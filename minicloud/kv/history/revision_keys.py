@@ -1,6 +1,6 @@
 """Finds the keys that some revisions have changed, and tells where the history may lack some.
 
-The history has no index by revision, so the search reads every key.
+The history has no index by revision, so a search reads every key, or every key under a prefix.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from attrs import define, evolve
+from attrs import define
 
 from minicloud.kv.history.reads import KnownKey, Steps, complete_since, key_slices
 from minicloud.kv.ranges import KeyRange
@@ -60,28 +60,32 @@ def keys_of_revisions(store: Store, revisions: Iterable[int]) -> Steps[RevisionK
     )
 
 
-def under_prefix(store: Store, found: RevisionKeys, prefix: str) -> Steps[RevisionKeys]:
-    """Narrow ``found`` down to what the revisions did under a prefix.
+def keys_under_prefix(store: Store, revisions: Iterable[int], prefix: str) -> Steps[RevisionKeys]:
+    """Like :func:`keys_of_revisions`, but only for what the revisions did under a prefix.
 
-    If the history lacks changes of a revision, but cannot have lost any under the prefix, the
-    missing changes belong to other keys. The revision then counts as known.
+    If the history cannot have lost any change of a revision under the prefix, the revision counts
+    as known, whatever is missing elsewhere. Only the other revisions need a search of all keys.
     """
-    start = bisect_left(found.keys, prefix)
-    end = bisect_right(found.keys, prefix, lo=start, key=lambda key: key[: len(prefix)])
-    inside = yield from _search(store, found.revisions, prefix)
+    wanted = frozenset(revisions)
+    inside = yield from _search(store, wanted, prefix)
     lost_deletes_through = complete_since(store, prefix, is_prefix=True).revision
     intact = {each for each in inside.never_lost if each > lost_deletes_through}
-    # The versions of a restore do not count their keys, and are missing from ``found.keys``.
+    # The versions of a restore do not count their keys, and are missing from ``inside.keys``.
     intact -= {each for each, count in inside.expected_counts.items() if count == 0}
-    unproven = [each for each in found.unproven_revisions if each not in intact]
-    unknown = [each for each in found.unknown_revisions if each not in intact]
-    return evolve(
-        found,
-        keys=found.keys[start:end],
+    empty = wanted - inside.expected_counts.keys()
+    if intact == wanted:
+        return RevisionKeys(
+            wanted, inside.keys, unknown_revisions=[], empty_revisions=sorted(empty), unproven_revisions=[], doubtful=[]
+        )
+    others = yield from keys_of_revisions(store, wanted - intact)
+    unknown = others.unknown_revisions
+    return RevisionKeys(
+        wanted,
+        inside.keys,
         unknown_revisions=unknown,
-        empty_revisions=sorted(found.revisions - inside.expected_counts.keys() - set(unknown)),
-        unproven_revisions=unproven,
-        doubtful=(yield from _keys_that_may_have_lost(store, prefix, unknown)) if unknown and found.doubtful else [],
+        empty_revisions=sorted(empty.difference(unknown)),
+        unproven_revisions=others.unproven_revisions,
+        doubtful=(yield from _keys_that_may_have_lost(store, prefix, unknown)) if others.doubtful else [],
     )
 
 

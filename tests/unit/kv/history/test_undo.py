@@ -5,7 +5,7 @@ import pytest
 from minicloud.kv.commands import Acquire, CompactHistory, Delete, DeletePrefix, Edit, Put, PutMany, Rewrite, SetRule
 from minicloud.kv.history import plans, reads, undo
 from minicloud.kv.history.plans import LeftOut
-from minicloud.kv.history.revision_keys import keys_of_revisions
+from minicloud.kv.history.revision_keys import keys_of_revisions, keys_under_prefix
 from minicloud.kv.history.versions import RevisionTime
 from minicloud.kv.outcomes import RewriteDone
 from minicloud.kv.store import Store
@@ -237,6 +237,27 @@ def test_a_plan_in_several_steps_has_small_ones(store, monkeypatch):
     for keys, sizes in (("abcd", [4]), ("efghi", [2, 2, 1])):
         revision = run(store, PutMany(tuple((key, b"", 0) for key in keys))).revision
         assert [len(step) for step in undo_revisions(store, revision).steps()] == sizes
+
+
+# Revisions under a prefix
+
+
+def test_the_search_under_a_prefix_skips_the_other_keys(store, monkeypatch):
+    monkeypatch.setattr(reads, "MAX_SEARCHED", 10)
+    run(store, PutMany(tuple((f"data/{number}", b"1", 0) for number in range(100))))
+    revision = run(store, PutMany((("blog/pool", b"1", 0), ("shop/pool", b"1", 0)))).revision
+    assert len(list(keys_under_prefix(store, [revision], "shop/"))) <= 1
+    assert finish(keys_under_prefix(store, [revision], "shop/")).keys == ["shop/pool"]
+
+
+def test_a_busy_key_under_the_prefix_blocks_only_the_revision_that_changed_it(store):
+    with_busy = run(store, PutMany((("shop/busy", b"1", 0), ("shop/color", b"1", 0)))).revision
+    without_busy = run(store, PutMany((("blog/pool", b"1", 0), ("shop/pool", b"1", 0)))).revision
+    count(store, "shop/busy")
+    recent = put(store, "shop/size", "1")
+    found = finish(keys_under_prefix(store, [with_busy, without_busy, recent], "shop/"))
+    assert found.keys == ["shop/color", "shop/pool", "shop/size"]
+    assert (found.unknown_revisions, found.doubtful) == ([with_busy], ["shop/busy"])
 
 
 # By author
