@@ -36,6 +36,7 @@ from tests.bench import (
     streams,
     templates,
     typed_settings,
+    undoing,
     verifying,
 )
 from tests.bench.load import Missing
@@ -68,6 +69,7 @@ PARTS = {
     "bulk": bulk.measure_bulk,
     "apply": applying.measure_apply,
     "directory": applying.measure_directory,
+    "undo": undoing.measure_undo,
     "find": finding.measure_find,
     "move": routes.measure_move,
     "merge": merging.measure_merge,
