@@ -47,6 +47,8 @@ from tests.unit.cli.templates.rendering import compiled, error_of, render, rende
         ("{{ ';'.join(HOSTS | from_json) }}", "a b;c"),
         ("{% with p = PORT | int %}/?a={{ p }}{% endwith %}", "/?a=443"),
         ("{% set block %}{{ NAME | shell }};{% endset %}{{ block }}", "'web one';"),
+        ("{% set block | replace('x', PORT) %}:x{% endset %}{{ block }}", ":443"),
+        ("{% set block | replace('x', X | default(80)) %}:x{% endset %}{{ block }}", ":80"),
         ("{{ '<' + PORT + '>' }} {{ X | default('$a') ~ ';' }} {{ ('$A_' ~ PORT) | lower }}", "<443> $a; $a_443"),
         (
             "{% set n = namespace(s='') %}{% for i in [1, 2] %}{% set n.s = n.s ~ i ~ ';' %}{% endfor %}{{ n.s }}",
