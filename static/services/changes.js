@@ -180,21 +180,25 @@ function rowOf({ revision, prefix, page, versions }, service, others) {
     lost,
     canUndo: laterRevision === 0 && lost.length === 0 && !lapsed.some((key) => keys.has(key)),
     restorable: shown.filter(({ key, previous_kind: kind }) => kind === "put" && !lapsed.includes(key)).map(({ key }) => key),
-    readers: readersOf([...keys], Math.max(revision, laterRevision), others),
+    readers: readersOf(prefix, [...keys], Math.max(revision, laterRevision), others),
     beforeCrashS: secondsBefore(lastCrashOf(service), shown[0]),
   };
 }
 
 /**
- * @param {string[]} keys
+ * @param {string} rowPrefix
+ * @param {string[]} keys At least one, and all under that prefix.
  * @param {number} revision The last change of those keys.
  * @param {Service[]} services
  */
-function readersOf(keys, revision, services) {
+function readersOf(rowPrefix, keys, revision, services) {
+  // This runs for every instance after each poll, so it compares the prefixes before it searches the keys.
+  /** @param {string} prefix */
+  const hasKey = (prefix) => rowPrefix.startsWith(prefix) || (prefix.startsWith(rowPrefix) && keys.some((key) => key.startsWith(prefix)));
   /** @param {Instance} instance */
   const isReader = (instance) => {
     const mayRunAgain = isRunning(instance) || instance.state === "lost" || hasCrashed(instance) || instance.crash !== undefined;
-    return mayRunAgain && instance.record?.prefixes.some((prefix) => keys.some((key) => key.startsWith(prefix)));
+    return mayRunAgain && instance.record?.prefixes.some(hasKey);
   };
   return services
     .filter(({ instances }) => instances.some(isReader))
