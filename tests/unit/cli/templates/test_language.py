@@ -49,6 +49,11 @@ from tests.unit.cli.templates.rendering import compiled, error_of, render, rende
         ("{% set block %}{{ NAME | shell }};{% endset %}{{ block }}", "'web one';"),
         ("{% set block | replace('x', PORT) %}:x{% endset %}{{ block }}", ":443"),
         ("{% set block | replace('x', X | default(80)) %}:x{% endset %}{{ block }}", ":80"),
+        ("{% filter replace('x', NAME) | replace('y', ';') | indent(1) %}#x\ny{% endfilter %}", "#web one\n ;"),
+        ("{% filter replace('x', PASSWORD | urlencode) %}#x{% endfilter %}", "#hunter2%22%23"),
+        ("{% filter replace('x', PASSWORD) | urlencode %}x{% endfilter %}", "hunter2%22%23"),
+        ("{% filter replace(PASSWORD, '') %}x;{% endfilter %}", "x;"),
+        ("{% filter format(PORT | int) %}%d;{% endfilter %}", "443;"),
         ("{{ '<' + PORT + '>' }} {{ X | default('$a') ~ ';' }} {{ ('$A_' ~ PORT) | lower }}", "<443> $a; $a_443"),
         (
             "{% set n = namespace(s='') %}{% for i in [1, 2] %}{% set n.s = n.s ~ i ~ ';' %}{% endfor %}{{ n.s }}",
@@ -167,6 +172,10 @@ def test_result(source, result):
             )
         ],
         ("{% macro m(x) %}{{ x }}{% endmacro %}{{ m(PASSWORD) }}", "{{ x }} prints a special character"),
+        *[
+            (f"{{% filter {call} %}}%s{{% endfilter %}}", f"{{% filter {call} %}} inserts a special character")
+            for call in ("replace('s', PASSWORD)", "replace('s', new=PASSWORD) | indent", "format(PASSWORD)")
+        ],
         ("{{ (PASSWORD ~ '$') | nginx }}", "cannot escape"),
     ],
 )
