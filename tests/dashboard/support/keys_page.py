@@ -115,6 +115,9 @@ class KeysPage:
         """Search for keys with this prefix, and wait for the number of matches."""
         await self.search_by_prefix()
         await self.submit_search(prefix)
+        await self.matches_loaded()
+
+    async def matches_loaded(self) -> None:
         await self.page.until(
             "/^[0-9,]+ keys?( begins? with|$)/.test(document.getElementById('tree-count').textContent)"
         )

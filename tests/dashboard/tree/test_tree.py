@@ -218,9 +218,18 @@ async def test_only_the_last_search_counts_and_not_every_letter_sends_a_request(
     before = len(keys.requests())
     await keys.page.fill("search", "a")
     await keys.page.until("window.held.length === 2")
-    for text in ("ab", "abc", "ab"):
-        await keys.page.fill("search", text)
-    await keys.search("ab")
+    # One script types all the letters, so that a slow machine cannot make a pause between them.
+    await keys.page.evaluate(
+        """(() => {
+            const field = document.getElementById("search");
+            for (const text of ["ab", "abc", "ab"]) {
+                field.value = text;
+                field.dispatchEvent(new Event("input", {bubbles: true}));
+            }
+            field.form.requestSubmit();
+        })()"""
+    )
+    await keys.matches_loaded()
     await keys.page.evaluate("(held.forEach((go) => go()), new Promise((resolve) => setTimeout(resolve, 0)))")
     assert await keys.names() == ["ab1", "abc1"]
     assert await keys.page.evaluate("prefixes") == ["a", "a", "ab", "ab"]
